@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport/sallyport/host/doctor"
 )
 
-// isIPVSLoaded reports whether the kernel has loaded IPVS. Such a node needs extra rules (steer.DropFromIPVS), because IPVS DNATs a
+// isIPVSLoaded reports whether the kernel has loaded IPVS. Such a node needs extra rules (steer.Node.IPVS), because IPVS DNATs a
 // packet too late for it to enter the tunnel.
 //
 // The agent checks whenever it rebuilds its rules, and need not watch for the module. If IPVS is loaded later, the node gets the

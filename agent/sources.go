@@ -19,10 +19,7 @@ import (
 
 // bindSources finds the interface of each selected pod.
 func (a *Agent) bindSources(run *applyRun) error {
-	addrs := make([]netip.Addr, len(run.rulesPlan.Pods))
-	for i := range addrs {
-		addrs[i] = run.rulesPlan.Pods[i].Addr
-	}
+	addrs := run.rulesPlan.PodAddrs()
 	wiring, err := a.podLinks.Wiring(addrs)
 	if err != nil {
 		return err

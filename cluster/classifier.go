@@ -60,7 +60,7 @@ type rankedTarget struct {
 
 func rankedTargets(plan Plan, routes []int, value func(PlannedRoute) uint32) (all []rankedTarget) {
 	for _, r := range routes {
-		for i, t := range targetsOf(plan.Routes[r], value(plan.Routes[r])) {
+		for i, t := range targetsOf(plan.Routes[r].Destinations, value(plan.Routes[r])) {
 			all = append(all, rankedTarget{t, r, i})
 		}
 	}
@@ -81,23 +81,15 @@ type sliceID struct {
 	size  int
 }
 
-// The tiers rank targets that overlap. A listed destination wins over one that 0.0.0.0/0 or ::/0 implies for the other address
-// family (see implied.go), and both win over those of a route that only drops traffic (PlannedRoute.BlocksOnly), such as a
-// deleted route.
-const (
-	_ = iota // listed destinations
-	impliedTier
-	blockingTier
-)
+// impliedTier makes a destination that 0.0.0.0/0 or ::/0 implies for the other address family (see implied.go) lose against
+// every listed one, whose tier is 0.
+const impliedTier = 1
 
-func targetsOf(r PlannedRoute, value uint32) []netfilter.Target {
-	targets := make([]netfilter.Target, 0, len(r.Destinations))
-	for _, d := range r.Destinations {
+func targetsOf(destinations []Destination, value uint32) []netfilter.Target {
+	targets := make([]netfilter.Target, 0, len(destinations))
+	for _, d := range destinations {
 		t := netfilter.Target{CIDR: d.CIDR, Except: d.Except, Value: value}
-		switch {
-		case r.BlocksOnly:
-			t.Tier = blockingTier
-		case d.implied:
+		if d.implied {
 			t.Tier = impliedTier
 		}
 		for _, p := range d.Ports {

@@ -115,7 +115,7 @@ func (v DeletedRoutes) NextExpiry() (first time.Time) {
 
 // selectingRoutes returns the deleted routes that can select a pod. A route without a podSelector selects only by annotation,
 // so it is left out unless a pod or a namespace names it. A pod that names it later cannot slip through: a new pod is blocked
-// until the node knows it, and so is one that names a missing route (see Routeless).
+// until the node knows it, and so is one that names a missing route (HoldRouteless).
 func (v DeletedRoutes) selectingRoutes(now Snapshot) []Route {
 	return filter(v.Routes, func(r *Route) bool {
 		byPod := func(p Pod) bool { return strings.Contains(p.Annotation, r.Name) }
@@ -125,7 +125,7 @@ func (v DeletedRoutes) selectingRoutes(now Snapshot) []Route {
 	})
 }
 
-// WithBlockingRoutes returns the plan from which the node's rules are made. Unlike any other plan, it also has the deleted and
+// WithBlockingRoutes returns the plan from which the node's holds are made. Unlike any other plan, it also has the deleted and
 // the invalid routes. They are marked BlocksOnly, so the node drops their traffic. base is the ordinary plan, which b has built
 // from the cluster state now.
 func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) Plan {

@@ -51,13 +51,14 @@ func (s *shop) delete() Route {
 // fate says what the node does to a new connection from the address.
 func (s *shop) fate(addr string) string {
 	plan, _ := Build(s.view, nil)
-	plan = s.vanished.WithBlockingRoutes(new(Builder), s.view, plan)
-	for _, pod := range plan.Pods {
-		if r, taken := plan.RouteOf(pod, shopPartner); taken && pod.Addr.String() == addr {
-			if r.BlocksOnly {
-				return "blocked"
+	for _, plan := range []Plan{plan, s.vanished.WithBlockingRoutes(new(Builder), s.view, plan)} { // the routes come before the holds
+		for _, pod := range plan.Pods {
+			if r, taken := plan.RouteOf(pod, shopPartner); taken && pod.Addr.String() == addr {
+				if r.BlocksOnly {
+					return "blocked"
+				}
+				return r.Name
 			}
-			return r.Name
 		}
 	}
 	return "free"

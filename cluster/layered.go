@@ -17,7 +17,7 @@ import (
 // wins, and then the longest prefix. So a target in the second class must never outrank an overlapping one in the first. That
 // decides which class goes first. If neither order works, the pod keeps a single class.
 //
-// A Tier ranks a kind of target. For example, a deleted route's destinations have a higher Tier than an existing route's.
+// A Tier ranks a kind of target. For example, implied destinations have a higher Tier than listed ones.
 
 // minClassesToShare is how many classes must use a route before its destinations are stored only once. Smaller clusters keep a
 // single lookup.

@@ -64,7 +64,7 @@ func TestLayersChangeNoVerdict(t *testing.T) {
 		}
 	})
 	route := rapid.Custom(func(t *rapid.T) PlannedRoute {
-		return PlannedRoute{Destinations: rapid.SliceOfN(destination, 1, 2).Draw(t, "destinations"), BlocksOnly: rapid.IntRange(0, 5).Draw(t, "blocks") == 5}
+		return PlannedRoute{Destinations: rapid.SliceOfN(destination, 1, 2).Draw(t, "destinations")}
 	})
 	compare := func(t rapid.TB, plan Plan) {
 		plain, layered := Classifier("", plan, idOfRoute), LayeredClassifier("", plan, idOfRoute)
@@ -83,7 +83,7 @@ func TestLayersChangeNoVerdict(t *testing.T) {
 	// Of two common targets with one CIDR, one beats the own target, and the other does not.
 	wide, inside := netip.PrefixFrom(at(0), 29), netip.PrefixFrom(at(4), 32)
 	compare(t, tenantsPlan(minClassesToShare, []PlannedRoute{
-		{Destinations: []Destination{{CIDR: inside}, {CIDR: wide, Ports: []Port{{TCP, 2, 2}}}}}, {Destinations: []Destination{{CIDR: wide}}, BlocksOnly: true},
+		{Destinations: []Destination{{CIDR: inside}, {CIDR: wide, Ports: []Port{{TCP, 2, 2}}}}}, {Destinations: []Destination{{CIDR: wide, implied: true}}},
 	}, func(int) PlannedRoute {
 		return PlannedRoute{Destinations: []Destination{{CIDR: netip.PrefixFrom(at(4), 30), implied: true}}}
 	}))

@@ -17,7 +17,7 @@ type MissingAddrs struct {
 
 // WithBlockingRoutes returns a copy of the plan that guards against connections to the missing addresses. The node's rules are
 // built from that copy. It makes two changes:
-//   - A fail-closed route with an awaited hostname is marked AwaitsAddrs, so that AddAwaiting blocks its pods.
+//   - A fail-closed route with an awaited hostname is marked AwaitsAddrs, so that the node holds its pods back (HoldRouteless).
 //   - A route with evicted addresses gets a companion, NAME/evicted, that rejects its pods' connections to them.
 func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 	if len(m.Awaited)+len(m.Evicted) == 0 {
@@ -74,23 +74,4 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 		}
 	}
 	return found
-}
-
-// AddAwaiting adds to r the pods whose route still waits for a hostname's addresses. The node drops all traffic from r's pods out
-// of the cluster. That is necessary here, because any external address might belong to the hostname.
-//
-// If there are such pods, it also adds the node's pod CIDRs, because a pod that is not known yet may have the same route. plan
-// must be of one address family.
-func (r *Routeless) AddAwaiting(plan Plan, s Snapshot, v6 bool, podRanges UnknownPodRanges) {
-	if !slices.ContainsFunc(plan.Routes, func(r PlannedRoute) bool { return r.AwaitsAddrs && r.Pods > 0 }) {
-		return
-	}
-	for _, pod := range plan.Pods {
-		if slices.ContainsFunc(pod.Routes, func(i int) bool { return plan.Routes[i].AwaitsAddrs }) {
-			r.Pods = append(r.Pods, pod.Addr)
-		}
-	}
-	r.Pods = SortedAddrs(r.Pods)
-	r.Ranges = podRanges.Ranges
-	r.setBlockedAddrs(s, v6, podRanges)
 }

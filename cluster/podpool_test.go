@@ -19,7 +19,7 @@ func TestPartnersAreCutOutOfThePodPool(t *testing.T) {
 		Nodes:   []Node{{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("10.50.0.1")}, PodCIDRs: ranges("10.244.1.0/24")}},
 		PodPool: ranges("10.0.0.0/8", "172.16.0.0/24"), Internal: ranges("10.96.0.0/12"),
 	}
-	free := outsideCluster(view, false, UnknownPodRanges{Ranges: ranges("10.0.0.0/8")}).Except
+	free := NodeView{Snapshot: view, PodRanges: UnknownPodRanges{Ranges: ranges("10.0.0.0/8")}}.outsideCluster().Except
 	for dst, steered := range map[string]bool{
 		"10.50.0.9": true, "10.70.0.9": true, "10.51.0.200": true, "203.0.113.9": true,
 		"10.51.0.9": false, "10.60.0.9": false, "10.70.0.10": false, "10.50.0.1": false, "10.244.1.9": false, "10.96.0.9": false, "172.16.0.9": false,

@@ -81,7 +81,7 @@ func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, foun
 		// The internal CIDRs include the CNI's pod address pool, except for the destinations in it that have at most 256
 		// addresses (Snapshot.InternalRanges). A wider destination may be a real partner too, so advise splitting it.
 		if in.what == internalCIDR && d.CIDR.Addr().BitLen()-d.CIDR.Bits() > mostPartnerHostBits {
-			advice += ", or split it into CIDRs of 256 addresses if it is a partner inside the pod pool"
+			advice += ", or split it into CIDRs of 256 addresses if it is a partner inside the pod pool, which the nodes block meanwhile"
 		}
 		problem(Misconfigured, "%s is in %s (%s), which is excluded from all routes: %s", d.text(), in.what, in.Prefix, advice)
 		return d, false

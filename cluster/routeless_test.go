@@ -28,9 +28,9 @@ func TestWhichPodsAreRouteless(t *testing.T) {
 			Pods:       []Pod{c.pod},
 		}
 		_, found := Build(s, nil)
-		got := NewRouteless(s, found, false, UnknownPodRanges{Ranges: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}})
-		if len(got.Pods) != c.pods || len(got.Ranges) != c.ranges {
-			t.Errorf("%s: the node blocks %v and %v", name, got.Pods, got.Ranges)
+		got := NodeView{Snapshot: s, PlanProblems: found, PodRanges: UnknownPodRanges{Ranges: ranges("10.244.1.0/24")}}.routelessSenders()
+		if len(got.Pods) != c.pods || len(got.UnknownIn) != c.ranges {
+			t.Errorf("%s: the node blocks %v and %v", name, got.Pods, got.UnknownIn)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func resemblesAnnotation(key string) bool {
 	return spelling.Nearest(product, []string{"sallyport"}) != "" && spelling.Nearest(name, []string{"egress-routes", "egress", "routes"}) != ""
 }
 
-// reportMisspeltKey adds a Problem with the effect Drop: the pods' traffic out of the cluster is dropped (see Routeless).
+// reportMisspeltKey adds a Problem with the effect Drop: the pods' traffic out of the cluster is dropped (HoldRouteless).
 func (s *selection) reportMisspeltKey(object Object, key string) {
 	s.found.drop(object, "metadata.annotations["+key+"]", UnknownAnnotation, "this key is unknown, and selects no route: did you mean %s?", annotation)
 }

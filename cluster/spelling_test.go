@@ -28,7 +28,7 @@ func TestAMisspeltKeyLeavesAPodRouteless(t *testing.T) {
 			Pods:       []Pod{{Namespace: "shop", Name: "web", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.2")}, MisspeltKey: c.pod}},
 			Namespaces: []Namespace{{Name: "shop", MisspeltKey: c.namespace}},
 		}
-		if _, found := Build(s, nil); !NewRouteless(s, found, false, UnknownPodRanges{}).Any() {
+		if _, found := Build(s, nil); len(RoutelessPods(s.Pods, found)) == 0 {
 			t.Errorf("%+v: the pod is not held", c)
 		}
 	}
@@ -41,14 +41,14 @@ func TestTheKeyAsALabelLeavesAPodRouteless(t *testing.T) {
 			Pods:       []Pod{{Namespace: "shop", Name: "web", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.2")}, Labels: c.pod}},
 			Namespaces: []Namespace{{Name: "shop", Labels: c.namespace}},
 		}
-		if _, found := Build(s, nil); !NewRouteless(s, found, false, UnknownPodRanges{}).Any() {
+		if _, found := Build(s, nil); len(RoutelessPods(s.Pods, found)) == 0 {
 			t.Errorf("%+v: the pod is not held", c)
 		}
 		s.Routes = []Route{{
 			Name: "payments", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: []Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}},
 			NamespaceSelector: Selector{MatchLabels: c.namespace}, PodSelector: &Selector{MatchLabels: c.pod},
 		}}
-		if _, found := Build(s, nil); NewRouteless(s, found, false, UnknownPodRanges{}).Any() {
+		if _, found := Build(s, nil); len(RoutelessPods(s.Pods, found)) > 0 {
 			t.Errorf("%+v: the pod is held, although a route selects by the label", c)
 		}
 	}

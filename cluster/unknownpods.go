@@ -6,8 +6,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-
-	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // UnknownPodRanges describes the addresses in a node's pod CIDRs that belong to no known pod, such as one that has just
@@ -117,35 +115,9 @@ func describeAddrs(addrs []netip.Addr) string {
 	return fmt.Sprintf("pod address %s (with %d others)", addrs[0], len(addrs)-1)
 }
 
-// FailClosedClassifier returns a classifier for the packets that a node drops until it knows their pod: all those to a
-// destination of a route that fails closed. A classifier maps a packet's addresses and port to a number, here always to value.
-func FailClosedClassifier(name string, plan Plan, value uint32) netfilter.Classifier {
-	return forAnySource(name, plan, value, func(r PlannedRoute) bool { return !r.FailOpen })
-}
-
-// ExclusiveClassifier returns a classifier for the packets to destinations of exclusive routes. An exclusive route blocks its
-// destinations for all pods that have no route to them.
-func ExclusiveClassifier(name string, plan Plan, value uint32) netfilter.Classifier {
-	c := forAnySource(name, plan, value, func(r PlannedRoute) bool { return r.Exclusive })
-	// A route to all of one address family also gets the other family's public addresses, so that its own pods cannot bypass
-	// the VIP. Those implied destinations concern only the route's pods, so they are not blocked for others.
-	c.DefaultTargets = slices.DeleteFunc(c.DefaultTargets, func(t netfilter.Target) bool { return t.Tier == impliedTier })
-	return c
-}
-
 // MatchesAnyRoute reports whether any route matches the destination.
 func (p Plan) MatchesAnyRoute(dst netip.Addr, protocol Protocol, port uint16) bool {
 	return slices.ContainsFunc(p.Routes, func(r PlannedRoute) bool {
 		return slices.ContainsFunc(r.Destinations, func(d Destination) bool { return d.Matches(dst, protocol, port) })
 	})
-}
-
-func forAnySource(name string, plan Plan, value uint32, applies func(PlannedRoute) bool) netfilter.Classifier {
-	c := netfilter.Classifier{Name: name, Except: plan.Excluded}
-	for _, r := range plan.Routes {
-		if applies(r) {
-			c.DefaultTargets = append(c.DefaultTargets, targetsOf(r, value)...)
-		}
-	}
-	return c
 }

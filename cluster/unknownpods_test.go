@@ -67,10 +67,11 @@ func TestHeldAndExclusive(t *testing.T) {
 		{Name: "open", FailOpen: true, Destinations: []Destination{{CIDR: netip.MustParsePrefix("198.51.100.0/24")}}},
 		{Name: "only", Exclusive: true, Destinations: []Destination{{CIDR: netip.MustParsePrefix("192.88.99.0/24")}}},
 	}}
-	if got, want := fmt.Sprint(FailClosedClassifier("held", plan, 1).DefaultTargets), "[203.0.113.0/24 except 203.0.113.9/32 6/443-444: 0x1 192.88.99.0/24: 0x1]"; got != want {
+	holds := NodeView{Plan: plan, PodRanges: UnknownPodRanges{Ranges: ranges("10.244.1.0/24")}}.Holds()
+	if got, want := fmt.Sprint(holds[0].To.DefaultTargets), "[203.0.113.0/24 except 203.0.113.9/32 6/443-444: 0x1 192.88.99.0/24: 0x1]"; got != want {
 		t.Errorf("held %s, want %s", got, want)
 	}
-	if got, want := fmt.Sprint(ExclusiveClassifier("only", plan, 1).DefaultTargets), "[192.88.99.0/24: 0x1]"; got != want {
+	if got, want := fmt.Sprint(holds[1].To.DefaultTargets), "[192.88.99.0/24: 0x1]"; got != want {
 		t.Errorf("exclusive %s, want %s", got, want)
 	}
 }

@@ -118,7 +118,6 @@ func TestLeaksOfABlockedPodIntoThePodPoolAreHeld(t *testing.T) {
 				return
 			}
 			isHeld := func() {
-				w.seenEventually(unselected(2), lab.PublicAddr, w.NodeIP(2))
 				before := w.status(lab.Agent, 2).Dropped[steer.NoRoute].Packets
 				await.True(t, "the pod is held", func() bool {
 					if as, err := w.SeenAs(selected(2), lab.PublicAddr, 300*time.Millisecond); err == nil {
@@ -128,6 +127,7 @@ func TestLeaksOfABlockedPodIntoThePodPoolAreHeld(t *testing.T) {
 				})
 			}
 			isHeld()
+			w.seenEventually(unselected(2), lab.PublicAddr, w.NodeIP(2))
 
 			// The pool becomes an exception of a route's destination.
 			w.must(w.Manifests.WriteRoute("all", "vip: 192.0.2.10\nnamespaceSelector: {}\ndestinations: [{cidr: 0.0.0.0/0}]"))

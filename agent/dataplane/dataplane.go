@@ -44,11 +44,13 @@ type Plane struct {
 	cfg     Config
 	Catcher *cilium.Catcher // the BPF programs for Cilium; nil without --bpf-dir
 
-	// An apply is one pass in which the agent updates the kernel: it calls Begin, Adapt and Apply. Only that pass uses these
+	// An apply is one pass in which the agent updates the kernel: it calls Begin, Catch, Adapt and Apply. Only that pass uses these
 	// fields.
 	toCatch          *steer.Caught // the packets that the BPF programs must return to netfilter
 	bpfLoaded        bool          // the BPF programs are loaded
 	noBlockingRoutes bool          // the kernel is known to have no blocking routes
+	overlay          overlay
+	nodes            int // how many Nodes the view has
 
 	mu        sync.Mutex
 	routes    []cluster.PlannedRoute
@@ -102,6 +104,7 @@ func (d *Plane) AddPodLinks(n cluster.NodeNetwork) (gone bool) {
 // their ip rules, it returns none.
 func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []tunnel.PolicyRoute) []tunnel.PolicyRoute {
 	d.toCatch, d.bpfLoaded = steer.NewCaught(), d.Catcher != nil && d.Catcher.Load() == nil // Apply reports the error
+	d.nodes = len(snap.Nodes)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.routes, d.hasCilium = plan.Routes, HasDevice(tunnel.CiliumHost)
@@ -117,27 +120,24 @@ func (d *Plane) marksClash() bool {
 	return d.hasCilium && d.cfg.Tunnel.Marks.SlotBits()&ciliumMarks != 0
 }
 
-// Adapt adjusts one address family's finished nftables table for Cilium, and records which packets the BPF programs must return
-// to netfilter. The other arguments are those from which the table was built. Each describes packets that its rules must see:
-//   - plan: from the selected pods
-//   - h: from the pods that the agent does not know yet
-//   - hairpin: from this node's pods to a VIP's inbound ports
-//   - r: the DNS responses that the agent inspects
-//   - routeless: from the pods whose annotation names a route that they cannot use
-func (d *Plane) Adapt(t *nf.Table, plan cluster.Plan, h cluster.UnknownPodRanges, hairpin cluster.Hairpin, r steer.Responses, routeless cluster.Routeless) {
-	if d.bpfLoaded {
-		d.toCatch.Add(t.IPv6, plan, h, hairpin, r)
-		d.toCatch.AddRouteless(routeless)
-		// In tunnel mode, Cilium also masquerades packets to partners inside the CNI's range of pod addresses (the pool).
-		if routeless.Any() && slices.ContainsFunc(tunnel.CiliumOverlays, HasDevice) {
-			steer.DropRoutelessInPool(t, d.toCatch, routeless)
-		}
-		steer.AddInlets(t, d.cfg.Tunnel) // accept the devices by which the BPF programs return packets
+// Catch records which packets of one address family the BPF programs must return to netfilter, and tells node about the programs.
+// hairpin has the connections from this node's pods to a VIP's inbound ports, and r the DNS responses that the agent inspects.
+func (d *Plane) Catch(node *steer.Node, hairpin cluster.Hairpin, r steer.Responses) {
+	if !d.bpfLoaded {
+		return
 	}
+	node.Inlets = true
+	node.Overlay = slices.ContainsFunc(node.Holds, func(h cluster.Hold) bool { return h.IfMasqueraded }) && d.overlay.carriesPods(d.nodes)
+	d.toCatch.Add(*node, hairpin, r)
+}
+
+// Adapt adjusts one address family's finished nftables table for Cilium.
+func (d *Plane) Adapt(t *nf.Table, node steer.Node) {
 	if d.marksClash() { // the steering rules would drop all pods' packets, so use a table that only fails closed
-		fallback := steer.Fallback(*t, d.cfg.Tunnel.Device)
-		fallback.Name, fallback.VIPs = t.Name, t.VIPs
-		*t = fallback
+		*t = node.Fallback()
+		t.Name = steer.TableName
+	} else if node.Inlets {
+		steer.AddInlets(t, d.cfg.Tunnel) // accept the devices by which the BPF programs return packets
 	}
 }
 
@@ -200,7 +200,7 @@ func (d *Plane) setBlockingRoutes(ctx context.Context, routes *vxlan.Applier, fa
 	for v6, w := range map[bool]*apply.Wanted{false: families.Four, true: families.Six} {
 		var sources, destinations []netip.Prefix
 		if w != nil {
-			sources, destinations = steer.BlockedCIDRs(w.Table)
+			sources, destinations = w.Node.BlockedCIDRs()
 		}
 		plan, err := prohibit.CiliumBypassPlan(d.cfg.Tunnel, v6, sources, destinations)
 		if err == nil {

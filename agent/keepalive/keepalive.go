@@ -20,7 +20,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/sallyport/sallyport/agent/leaks"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/datapath/conntrack/prompt"
@@ -131,7 +130,7 @@ func (p *Prompter) Run(ctx context.Context) error {
 //     a retransmission, and shorten its timeout.
 func (p *Prompter) promptYoung(ctx context.Context, marks map[uint32]bool) error {
 	plan, _ := p.AppliedPlan()
-	pods := leaks.Selected(plan) // the addresses of the pods that routes select
+	pods := plan.PodAddrs()
 	if len(pods) == 0 {
 		return nil
 	}

@@ -22,8 +22,7 @@ type routeDestination struct {
 type destinationIndex struct {
 	plan    cluster.Plan
 	byCIDR  map[netip.Prefix][]routeDestination
-	lengths []int                       // longest first
-	ignore  func(routeDestination) bool // true for destinations to skip; may be nil
+	lengths []int // longest first
 }
 
 func newDestinationIndex(plan cluster.Plan) destinationIndex {
@@ -69,6 +68,11 @@ func (c destinationIndex) lookUp(conn Connection) (found routeDestination, bySer
 	return found, ok, ok
 }
 
+// covers reports whether the CIDR of any destination contains the address.
+func (c destinationIndex) covers(addr netip.Addr) bool {
+	return slices.ContainsFunc(c.lengths, func(bits int) bool { return c.byCIDR[netip.PrefixFrom(addr, bits).Masked()] != nil })
+}
+
 // inBlock reports whether the address is in a VIP's block, and is not the VIP itself.
 func (c destinationIndex) inBlock(addr netip.Addr) bool { return c.plan.Blocks.VIP(addr) != addr }
 
@@ -77,7 +81,7 @@ func (c destinationIndex) inBlock(addr netip.Addr) bool { return c.plan.Blocks.V
 //   - ignoreExclusions also matches the cluster's own CIDRs and the VIPs' blocks, which the plan excludes from every route.
 func (c destinationIndex) find(routes []int, bits int, implied bool, to netip.AddrPort, protocol cluster.Protocol, ignoreExclusions bool) (routeDestination, bool) {
 	for _, candidate := range c.byCIDR[netip.PrefixFrom(to.Addr(), bits).Masked()] {
-		if candidate.Implied() != implied || !slices.Contains(routes, candidate.route) || (c.ignore != nil && c.ignore(candidate)) {
+		if candidate.Implied() != implied || !slices.Contains(routes, candidate.route) {
 			continue
 		}
 		d := *candidate.Destination
@@ -99,24 +103,4 @@ func routesOf(plan cluster.Plan, pod netip.Addr) []int {
 		return nil
 	}
 	return plan.Pods[i].Routes
-}
-
-// mostFormerDestinations limits the destinations that are remembered after they have left a route.
-const mostFormerDestinations = 4096
-
-// withFormerDestinations returns a route's destinations, followed by those that it had before. The former ones are kept so that a
-// connection that began while the route had its destination is not taken for one that is older than the route.
-func withFormerDestinations(now, before []cluster.Destination) []cluster.Destination {
-	ports := make(map[netip.Prefix][][]cluster.Port, len(now))
-	for _, d := range now {
-		ports[d.CIDR] = append(ports[d.CIDR], d.Ports)
-	}
-	all := slices.Clip(now)
-	for _, d := range before {
-		stays := slices.ContainsFunc(ports[d.CIDR], func(p []cluster.Port) bool { return slices.Equal(p, d.Ports) })
-		if !stays && len(all) < len(now)+mostFormerDestinations {
-			all = append(all, d)
-		}
-	}
-	return all
 }

@@ -1,6 +1,8 @@
 package leaks
 
 import (
+	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -8,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
 )
 
 var (
@@ -32,6 +35,7 @@ type node struct {
 	networks  []netip.Prefix
 	blocks    cluster.Blocks
 	now       time.Time
+	spared    steer.Grace // by the rules of the last search
 }
 
 func to(cidr string) []cluster.Destination {
@@ -56,20 +60,19 @@ func (n *node) snapshot() cluster.Snapshot {
 
 // search applies the view, searches the connections, and reports whether any is ended.
 func (n *node) search(conns ...Connection) bool {
-	if n.Detector == nil {
+	isFirst := n.Detector == nil
+	if isFirst {
 		n.Detector = New(n.Config)
 	}
-	n.now = n.now.Add(20 * time.Second)
+	n.now = n.now.Add(Grace)
 	plan, _ := cluster.Build(n.snapshot(), nil)
-	n.RecordView(View{Snapshot: n.snapshot(), Plan: plan, Networks: n.networks, Live: true, Applied: !n.unapplied}, n.now)
-	s := n.Begin()
-	for _, c := range conns {
-		if slices.Contains(s.PodsToScan(), c.Pod) {
-			s.RecordExisting(c)
-		}
+	n.Expect(View{Snapshot: n.snapshot(), Plan: plan, Networks: n.networks, Live: true}, n.now)
+	if isFirst && !n.StartedWithoutRules {
+		n.Inherit(conns, n.now)
 	}
-	conns = slices.DeleteFunc(conns, func(c Connection) bool { return !s.ShouldBeSteered(c) })
-	return len(s.Judge(conns, n.isLocal, n.now)) > 0
+	n.SetApplied(!n.unapplied)
+	n.spared = n.Spared()
+	return slices.Contains(slices.Collect(maps.Values(n.Judge(conns, n.isLocal, n.now))), true)
 }
 
 func (n *node) isLocal(a netip.Addr) bool { return a == n.local }
@@ -82,14 +85,19 @@ func while(change step) step {
 	return func(n *node) {
 		before := *n
 		change(n)
-		n.search()
+		steered(n)
 		n.route = before.route
 		n.pod = before.pod
 		n.others = before.others
 	}
 }
 
-func steered(n *node)    { n.search() }
+// steered searches without connections, and again when the grace periods are over.
+func steered(n *node) {
+	n.search()
+	n.Judge(nil, n.isLocal, n.now.Add(Grace))
+}
+
 func connected(n *node)  { n.search(n.conn) }
 func withRules(n *node)  { n.StartedWithoutRules = false }
 func saved(n *node)      { n.Saved = n.snapshot() }
@@ -106,11 +114,8 @@ func hostname(n *node)   { n.route.Destinations = []cluster.Destination{{Host: "
 func wildcard(n *node)   { n.route.Destinations = []cluster.Destination{{Host: "*.example"}} }
 func resolved(n *node)   { n.others.Names = cluster.Names{vip: {"api.example": {partner.Addr()}}} }
 
-func moved(n *node) { n.others.Names = cluster.Names{vip: {"api.example": {partner.Addr().Next()}}} }
-func later(n *node) { n.now = n.now.Add(resolveWithin) }
-func alsoByCIDR(n *node) {
-	n.route.Destinations = append(n.route.Destinations, to("203.0.113.0/24")...)
-}
+func moved(n *node)       { n.others.Names = cluster.Names{vip: {"api.example": {partner.Addr().Next()}}} }
+func later(n *node)       { n.now = n.now.Add(resolveWithin) }
 func everything(n *node)  { n.route.Destinations = to("0.0.0.0/0") }
 func withoutSNAT(n *node) { n.conn.Source = podAddr }
 func inABlock(n *node)    { n.blocks = cluster.Blocks{vip: netip.MustParsePrefix("203.0.113.0/27")} }
@@ -127,9 +132,11 @@ func lookup(n *node) {
 	n.conn.Dialled = n.conn.To
 }
 
-func forDNS(n *node) {
-	n.route.Destinations[0].Ports = []cluster.Port{{Protocol: cluster.UDP, First: 53, Last: 53}}
+func otherNode(n *node) {
+	n.others.Nodes = []cluster.Node{{Name: "n4", PodCIDRs: []netip.Prefix{netip.MustParsePrefix("10.244.4.0/24")}}}
 }
+
+func noOtherNode(n *node) { n.others.Nodes = nil }
 
 func published(n *node) {
 	n.local = nodeIP
@@ -152,26 +159,21 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"a hostname on a new node", []step{oldRoute, hostname, steered, resolved}, atOnce, ended},
 		{"a reboot", []step{saved}, atOnce, ended},
 		{"flushed rules", []step{steered}, atOnce, ended},
-		{"a route that returns", []step{steered, while(noRoute)}, atOnce, ended},
-		{"an annotation that returns", []step{steered, while(unselected)}, atOnce, ended},
-		{"a destination that returns", []step{steered, while(elsewhere)}, atOnce, ended},
-		{"a hostname that returns", []step{hostname, while(resolved), while(noRoute), steered, resolved}, atOnce, ended},
+		{"a route that returns", []step{steered, while(noRoute)}, afterGrace, ended},
+		{"an annotation that returns", []step{steered, while(unselected)}, afterGrace, ended},
+		{"a destination that returns", []step{steered, while(elsewhere)}, afterGrace, ended},
+		{"a hostname that returns", []step{hostname, while(resolved), while(noRoute), steered, resolved}, afterGrace, ended},
 		{"a new pod that was not held", []step{while(noPod), youngPod}, atOnce, ended},
 		{"an address reused while the agent was down", []step{withRules, saved, nextPod}, atOnce, ended},
 		{"the previous pod's connection", []step{while(unselected), nextPod, closed}, atOnce, silent},
 		{"that of a pod that left a moment ago", []step{while(unselected), while(noPod), nextPod, youngPod, closed}, atOnce, silent},
 		{"an unknown source", []step{steered, func(n *node) { n.conn.Source = netip.Addr{} }}, atOnce, silent},
 		{"a gap after a new address", []step{hostname, while(moved), resolved, steered}, atOnce, ended},
-		{"a new address that a CIDR had before", []step{hostname, alsoByCIDR, while(moved), resolved}, atOnce, ended},
-		{"a DNS query in a gap", []step{hostname, resolved, steered, lookup}, atOnce, ended},
-		{"a DNS query that a CIDR has too", []step{oldRoute, hostname, alsoByCIDR, resolved, lookup}, atOnce, ended},
-		{"a DNS query of a route for DNS", []step{oldRoute, hostname, forDNS, steered, resolved, lookup}, atOnce, ended},
 		{"a local port that leads to the partner", []step{steered, published}, atOnce, ended},
 
 		{"a hostname's first address", []step{hostname, steered, resolved}, afterGrace, ended},
 		{"a partner without SNAT after a restart", []step{everything, withRules, saved, withoutSNAT}, afterGrace, ended},
 		{"a private partner after a restart", []step{everything, withRules, saved, toAPod}, afterGrace, ended},
-		{"a hostname that the previous agent had just got", []step{hostname, withRules, saved, func(n *node) { n.OlderConnectionsLeft = true }, resolved}, afterGrace, ended},
 		{"a first installation", nil, afterGrace, ended},
 		{"an upgrade", []step{oldRoute, youngPod, withRules, saved}, afterGrace, ended},
 		{"an upgrade without a saved view", []step{oldRoute, youngPod, withRules}, afterGrace, ended},
@@ -180,23 +182,17 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"a new destination", []step{youngPod, while(elsewhere)}, afterGrace, ended},
 		{"a running container's first manifest", []step{oldRoute, while(noPod)}, afterGrace, ended},
 		{"a late name under a wildcard", []step{wildcard, connected, later, resolved}, afterGrace, ended},
-		{"a wildcard that an edit adds", []step{elsewhere, connected, wildcard, connected, later, resolved}, afterGrace, ended},
 		{"failClosed false", []step{oldRoute, func(n *node) { n.route.FailOpen = true }}, never, open},
 		{"refused rules", []step{oldRoute, func(n *node) { n.unapplied = true }}, never, "cannot apply"},
 		{"IPVS", []step{steered, byService, func(n *node) { n.local = service.Addr() }}, never, "IPVS"},
 		{"a route to a ClusterIP", []step{byService, func(n *node) { n.route.Destinations = to("10.96.0.7/32") }}, afterGrace, ended},
 		{"a host inside a block", []step{inABlock, steered}, never, "inside a block"},
 
-		{"another site at a new address", []step{hostname, while(moved), resolved}, never, silent},
-		{"another site at an address that returns", []step{hostname, while(resolved), while(moved), resolved}, never, silent},
-		{"another site at a late first address", []step{hostname, steered, later, resolved}, never, silent},
-		{"another site since the wildcard", []step{wildcard, steered, connected, later, resolved}, never, silent},
-		{"another site of a new pod", []step{wildcard, while(noPod), youngPod, connected, later, resolved}, never, silent},
-		{"another site of the previous agent", []step{wildcard, withRules, saved, connected, later, resolved}, never, silent},
-		{"another site after a restart", []step{hostname, withRules, saved, resolved}, never, silent},
-		{"a deleted node's pod after a restart", []step{everything, withRules, saved, toAPod, withoutSNAT}, never, silent},
-		{"the lookup of the DNS server's name", []step{hostname, steered, resolved, lookup}, never, silent},
-		{"that lookup on a new node", []step{oldRoute, hostname, steered, resolved, lookup}, never, silent},
+		{"another site at a new address", []step{hostname, while(moved), resolved}, afterGrace, silent},
+		{"another site at an address that returns", []step{hostname, while(resolved), while(moved), resolved}, afterGrace, silent},
+		{"another site after a restart", []step{hostname, resolved, withRules, saved}, afterGrace, silent},
+		{"a deleted node's pod after a restart", []step{everything, withRules, otherNode, saved, noOtherNode, toAPod, withoutSNAT}, afterGrace, silent},
+		{"the lookup of the DNS server's name", []step{hostname, steered, resolved, lookup, closed}, afterGrace, silent},
 		{"a published port", []step{onABridge, steered, published}, never, silent},
 		{"an unused address of a block", []step{inABlock, func(n *node) { n.conn.Answered = false }}, never, silent},
 		{"an internal host inside a block", []step{everything, inABlock, func(n *node) { n.others.Internal = []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")} }}, never, silent},
@@ -211,17 +207,22 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"another port", []step{oldRoute, func(n *node) {
 			n.route.Destinations[0].Ports = []cluster.Port{{Protocol: cluster.TCP, First: 80, Last: 80}}
 		}}, never, silent},
-		{"a deleted node", []step{while(func(n *node) { n.others.Nodes = []cluster.Node{{Name: "n2", Addrs: []netip.Addr{partner.Addr()}}} })}, never, silent},
+		{"a deleted node", []step{while(func(n *node) { n.others.Nodes = []cluster.Node{{Name: "n2", Addrs: []netip.Addr{partner.Addr()}}} })}, afterGrace, silent},
 	} {
 		n := newNode()
 		for _, step := range c.past {
 			step(n)
 		}
 		ends := never
-		if n.search(n.conn) {
+		endedAtOnce := n.search(n.conn)
+		first := n.spared
+		if endedAtOnce {
 			ends = atOnce
 		} else if n.search(n.conn) {
 			ends = afterGrace
+		}
+		if spared := len(first.Pods)+len(first.Destinations) > 0; ends == atOnce && spared {
+			t.Errorf("%s: the rules spare %v", c.name, first)
 		}
 		if ends != c.ends {
 			t.Errorf("%s: the connection ends %s, want %s", c.name, ends, c.ends)
@@ -233,25 +234,27 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 	}
 }
 
-func TestARouteThatGoesDuringASearchCausesNoAlarm(t *testing.T) {
-	n := newNode()
-	n.search()
-	s := n.Begin()
-	n.Expect(cluster.Plan{})
-	if end := s.Judge([]Connection{n.conn}, n.isLocal, n.now); len(end)+len(n.NewReports()) > 0 {
-		t.Error("a connection that began after the route counts as a leak")
-	}
-}
-
-func TestASearchIsDueWhenAGraceEnds(t *testing.T) {
-	n := newNode()
-	n.search(n.conn)
-	if n.SearchDue(n.now.Add(Grace-time.Second)) || !n.SearchDue(n.now.Add(Grace)) {
-		t.Error("no search is due at the end of the grace, or one is due before it")
-	}
-	n.search(n.conn)
-	if n.SearchDue(n.now.Add(time.Hour)) {
-		t.Error("a search is due after the connection has been ended")
+func TestTheRulesSpareAConnectionUntilASearchHasSeenItsGraceEnd(t *testing.T) {
+	for what, c := range map[string]struct {
+		past step
+		want string
+	}{
+		"a new route":       {while(unselected), "{[10.244.1.10] []}"},
+		"a new destination": {while(elsewhere), "{[] [203.0.113.0/24]}"},
+	} {
+		n := newNode()
+		oldRoute(n)
+		c.past(n)
+		n.search(n.conn)
+		if n.GraceIsOver(n.now.Add(Grace-time.Second)) || !n.GraceIsOver(n.now.Add(Grace)) {
+			t.Errorf("%s: the grace does not end after %s", what, Grace)
+		}
+		if n.search(n.conn); fmt.Sprint(n.spared) != c.want || !n.GraceIsOver(n.now) {
+			t.Errorf("%s: until the search, the rules spare %v, want %s, and an apply after it", what, n.spared, c.want)
+		}
+		if spared := n.Spared(); len(spared.Pods)+len(spared.Destinations) > 0 || n.GraceIsOver(n.now.Add(time.Hour)) {
+			t.Errorf("%s: after the search, the rules spare %v", what, spared)
+		}
 	}
 }
 

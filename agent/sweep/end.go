@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"time"
 
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/datapath/conntrack/prompt"
@@ -19,27 +18,18 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, needsReset func(*conntra
 	if len(entries) == 0 {
 		return nil
 	}
-	var toMark, toReplace, toDelete, unansweredSYNs, open []conntrack.Entry // open: established TCP connections
+	var toMark, toDelete, unansweredSYNs, open []conntrack.Entry // open: established TCP connections
 	for _, e := range entries {
 		if e.Open() {
 			open = append(open, e)
 		}
-		switch withMark := withResetMark(marks, &e); {
+		switch {
 		case !needsReset(&e) && isConnect(&e): // a TCP connection attempt without a reply
 			unansweredSYNs = append(unansweredSYNs, e)
 		case !needsReset(&e):
 			toDelete = append(toDelete, e)
-		case e.Status&conntrack.DstNAT == 0:
-			toMark = append(toMark, withMark)
 		default:
-			// On a bridge, a reset after DNAT would come from the address of the Service's endpoint (nf_send_reset), and the pod
-			// would ignore it. So an entry without DNAT takes the place of this one. Its state is established, in which conntrack
-			// accepts whichever packet the pod sends next.
-			withMark.Reply = e.Original.Inverse()
-			withMark.Status = conntrack.SeenReply
-			withMark.TCPState = conntrack.TCPEstablished
-			withMark.Timeout = max(e.Timeout, time.Minute)
-			toReplace = append(toReplace, withMark)
+			toMark = append(toMark, withResetMark(marks, &e))
 		}
 	}
 	w, err := conntrack.NewWriter()
@@ -49,7 +39,7 @@ func End(marks tunnel.Marks, entries []conntrack.Entry, needsReset func(*conntra
 	defer w.Close()
 	// An attempt that was answered in the meantime is a connection now, so the recursive call resets it.
 	answered, err := deleteConnects(marks, unansweredSYNs)
-	err = errors.Join(err, w.Update(toMark), w.Put(toReplace), w.Delete(toDelete), End(marks, answered, always, log))
+	err = errors.Join(err, w.Update(toMark), w.Delete(toDelete), End(marks, answered, always, log))
 	if err != nil || len(open) == 0 {
 		return err
 	}

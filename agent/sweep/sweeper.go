@@ -34,7 +34,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/agent/ctmark"
-	"github.com/sallyport/sallyport/agent/leaks"
 	"github.com/sallyport/sallyport/agent/sweep/verdict"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
@@ -129,7 +128,7 @@ func (s *Sweeper) Sweep(v View) error {
 		Callbacks:  s.cfg.Marks.HadCallbacks(),
 	}
 	if v.RulesWereMissing {
-		scope.Pods = append(scope.Pods, leaks.Selected(v.Plan)...)
+		scope.Pods = append(scope.Pods, v.Plan.PodAddrs()...)
 	}
 	var resets []conntrack.Entry
 	var unansweredConnects, toRecover []conntrack.Tuple

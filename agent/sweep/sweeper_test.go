@@ -72,7 +72,7 @@ func stateOf(t *testing.T, e conntrack.Entry) string {
 		switch {
 		case now.Mark == e.Mark && now.Reply == e.Reply:
 			state = "its entry"
-		case now.Mark == steer.ResetMark(testedMarks).Value && now.Status&conntrack.DstNAT == 0:
+		case now.Mark == steer.ResetMark(testedMarks).Value:
 			state = "a reset"
 		default:
 			state = fmt.Sprintf("%+v", *now)

@@ -1,7 +1,9 @@
 package steer
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -52,66 +54,113 @@ func NewCaught() *Caught {
 	return &Caught{Pods: map[netip.Addr]Sender{}, Ranges: map[netip.Prefix]Sender{}, Classes: map[string][]nf.Target{}}
 }
 
-// Add adds the packets of one address family that the agent's rules act on:
-//   - those that the plan's routes match, also from pods in podRanges that the agent does not know yet
+// Add adds the packets of one address family that the node's rules act on:
+//   - those that its routes match, and those that it holds back
 //   - hairpin connections, from this node's pods to a VIP's ports
 //   - the DNS responses to the pods in responses
-func (c *Caught) Add(v6 bool, plan cluster.Plan, podRanges cluster.UnknownPodRanges, hairpin cluster.Hairpin, responses Responses) {
-	// The destinations come from the classifiers that the nftables rules use, which map each destination to a value other than 0.
-	// Only a match counts here, so all get the same value.
-	const matchValue = 1
-	// plan.Excluded has the cluster's own CIDRs, which no route matches. Most go into c.Except, so that their packets are never
-	// caught.
-	//
-	// A CIDR that contains a VIP cannot go there, because some packets to VIPs must be caught: those of hairpin connections, and
-	// those of pods whose annotation names a route that they cannot use (routeless.go). Such a CIDR goes into excludedWithVIPs,
-	// and is subtracted from each route's destinations instead.
-	var excludedWithVIPs []netip.Prefix
-	for _, p := range plan.Excluded {
-		if i, _ := slices.BinarySearchFunc(plan.VIPs, p.Addr(), netip.Addr.Compare); i < len(plan.VIPs) && p.Contains(plan.VIPs[i]) {
-			excludedWithVIPs = append(excludedWithVIPs, p)
-		} else {
-			c.Except = append(c.Except, p)
-		}
-	}
-	// everyPod has the destinations that are caught for all pods, selected or not: those of exclusive routes, which other pods
-	// must not reach, and the hairpin ports.
-	everyPod := withExceptions(cluster.ExclusiveClassifier(exclusiveClassifier, plan, matchValue).DefaultTargets, excludedWithVIPs)
+func (c *Caught) Add(n Node, hairpin cluster.Hairpin, responses Responses) {
+	routes := cluster.Hold{Kind: "routes", From: cluster.Senders{Pods: n.Plan.PodAddrs()}}
+	routes.To = cluster.Classifier("", n.Plan, func(cluster.PlannedRoute) uint32 { return cluster.Matched })
+	ports := cluster.Hold{Kind: "hairpin", From: cluster.Senders{Pods: n.Pods.Known, UnknownIn: n.Pods.Ranges}}
 	for _, call := range hairpin.Callbacks {
 		port := nf.ProtocolPorts{Protocol: uint8(call.Protocol), Ports: nf.Ports{First: call.Port, Last: call.Port}}
-		everyPod = append(everyPod, nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: matchValue})
+		target := nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: cluster.Matched}
+		ports.To.DefaultTargets = append(ports.To.DefaultTargets, target)
 	}
-	// addClass adds a class with the destinations in own and in everyPod. It returns the name of the class, or "" if it would be
-	// empty.
-	addClass := func(name string, own []nf.Target) string {
-		if len(own)+len(everyPod) == 0 {
-			return ""
+	// Cilium translates Services before the programs see a packet. In native routing mode it masquerades nothing into the pod pool.
+	holds := slices.DeleteFunc(slices.Clone(n.Holds), func(h cluster.Hold) bool { return ifDNATed(h) || (h.IfMasqueraded && !n.Overlay) })
+
+	for _, pod := range n.Pods.Known {
+		c.Pods[pod] = Sender{}
+	}
+	for _, pod := range ofFamily(n.IPv6, responses.Pods) {
+		c.Pods[pod] = Sender{InspectDNS: true}
+	}
+	for _, cidr := range n.Pods.Ranges {
+		c.Ranges[cidr] = Sender{InspectDNS: len(n.Plan.Hosts()) > 0}
+	}
+	neverCaught := neverCaught(n.Plan, holds)
+	for _, h := range slices.Concat([]cluster.Hold{routes, ports}, holds) {
+		c.catch(n, h, neverCaught)
+	}
+	c.deleteUnusedClasses()
+	c.Except = append(c.Except, slices.SortedFunc(maps.Keys(neverCaught), netip.Prefix.Compare)...)
+	c.NonPodAddrs = append(c.NonPodAddrs, n.Plan.VIPs...)
+}
+
+// neverCaught returns the cluster's own CIDRs that can be exceptions of all classes, and so need to be stored only once. It leaves
+// out two kinds: those with a VIP, to which hairpin connections go, and the parts of the pod pool that a hold must see.
+func neverCaught(plan cluster.Plan, holds []cluster.Hold) map[netip.Prefix]bool {
+	never := map[netip.Prefix]bool{}
+	var inPool []nf.Target
+	for _, h := range holds {
+		if h.IfMasqueraded {
+			inPool = slices.Concat(inPool, h.To.DefaultTargets, slices.Concat(h.To.Classes...))
 		}
-		name = fmt.Sprint(name, " IPv6:", v6)
-		if c.Classes[name] == nil {
-			c.Classes[name] = slices.Concat(withExceptions(own, excludedWithVIPs), everyPod)
+	}
+	pool := nf.Cover(inPool)
+	for _, cidr := range plan.Excluded {
+		if !slices.ContainsFunc(pool, cidr.Overlaps) {
+			never[cidr] = true
 		}
-		return name
 	}
-	// A pod that the agent does not know yet may turn out to be selected, so it gets the destinations of all fail-closed
-	// routes.
-	for _, pods := range podRanges.Ranges {
-		c.Ranges[pods] = Sender{Class: addClass("unknown", cluster.FailClosedClassifier(unknownPodClassifier, plan, matchValue).DefaultTargets), InspectDNS: len(plan.Hosts()) > 0}
-	}
-	unselected := addClass("unselected", nil)
-	for _, pod := range podRanges.Known {
-		c.Pods[pod] = Sender{Class: unselected}
-	}
-	routes := cluster.Classifier(routeClassifier, plan, func(cluster.PlannedRoute) uint32 { return matchValue })
-	// A selected pod's class is named after its routes. routes.Sources is in the order of plan.Pods.
-	for i, pod := range plan.Pods {
-		var names strings.Builder
-		for _, route := range pod.Routes {
-			names.WriteString(plan.Routes[route].Name + ",")
+	for _, h := range holds {
+		for i := 0; h.IfMasqueraded && i < len(h.To.Except); i++ {
+			never[h.To.Except[i]] = true
 		}
-		c.Pods[pod.Addr] = Sender{Class: addClass(names.String(), routes.Classes[routes.Sources[i].Class]), InspectDNS: slices.Contains(responses.Pods, pod.Addr)}
 	}
-	c.NonPodAddrs = append(c.NonPodAddrs, plan.VIPs...)
+	maps.DeleteFunc(never, func(cidr netip.Prefix, _ bool) bool {
+		i, _ := slices.BinarySearchFunc(plan.VIPs, cidr.Addr(), netip.Addr.Compare)
+		return i < len(plan.VIPs) && cidr.Contains(plan.VIPs[i])
+	})
+	return never
+}
+
+// catch adds the destinations of h to the class of each of its senders. Other pods may share that class, so the sender gets a
+// new class. A class's name says what it consists of, and so stays the same when its destinations change.
+func (c *Caught) catch(n Node, h cluster.Hold, neverCaught map[netip.Prefix]bool) {
+	except := slices.DeleteFunc(slices.Clone(h.To.Except), func(p netip.Prefix) bool { return neverCaught[p] })
+	widen := func(s Sender, part string, targets []nf.Target) Sender {
+		if len(targets) == 0 {
+			return s
+		}
+		wider := cmp.Or(s.Class, fmt.Sprint("IPv6:", n.IPv6)) + " " + holdName(h) + part
+		if c.Classes[wider] == nil {
+			c.Classes[wider] = slices.Concat(c.Classes[s.Class], withExceptions(targets, except))
+		}
+		s.Class = wider
+		return s
+	}
+	for _, cidr := range h.From.UnknownIn {
+		c.Ranges[cidr] = widen(c.Ranges[cidr], "", h.To.DefaultTargets)
+	}
+	if len(h.To.Sources) == 0 {
+		for _, pod := range h.From.Pods {
+			c.Pods[pod] = widen(c.Pods[pod], "", h.To.DefaultTargets)
+		}
+	}
+	for i, pod := range h.To.Sources {
+		part := fmt.Sprint(":", pod.Class)
+		if h.Kind == "routes" { // the pod's routes, because the classes' numbers change with the pods
+			part = ""
+			for _, route := range n.Plan.Pods[i].Routes {
+				part += ":" + n.Plan.Routes[route].Name
+			}
+		}
+		c.Pods[pod.Addr] = widen(c.Pods[pod.Addr], part, h.To.Classes[pod.Class])
+	}
+}
+
+// deleteUnusedClasses deletes the classes that only served to build wider ones.
+func (c *Caught) deleteUnusedClasses() {
+	used := map[string]bool{}
+	for _, s := range c.Pods {
+		used[s.Class] = true
+	}
+	for _, s := range c.Ranges {
+		used[s.Class] = true
+	}
+	maps.DeleteFunc(c.Classes, func(name string, _ []nf.Target) bool { return !used[name] })
 }
 
 // withExceptions returns a copy of the targets, with the ranges added to their exceptions.
@@ -127,18 +176,20 @@ func withExceptions(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
 	return targets
 }
 
+// awaitTrackedCopy lets a pod's packet pass that Cilium has exempted from conntrack. It comes again by Inlet, tracked.
+func (b *builder) awaitTrackedCopy() nf.Rule {
+	return nf.Rule{
+		Match: nf.Match{State: nf.Untracked, NotMark: &toProxy, NotIn: b.Tunnel.Device, SrcSet: knownPodSet}, Action: nf.Return{},
+		Why: "the CNI has turned conntrack off: the packet comes again by the inlet, tracked",
+	}
+}
+
 // AddInlets adapts a complete table of the agent to packets that come in by the inlets, and to Cilium's own rules.
 func AddInlets(t *nf.Table, cfg tunnel.Config) {
 	for i := range t.Chains {
 		switch c := &t.Chains[i]; {
 		case strings.HasPrefix(c.Name, toVIPPrefix): // a chain that marks a packet for a VIP
 			c.Rules = slices.Insert(c.Rules, 0, nf.Rule{Match: nf.Match{Mark: &toProxy}, Count: Proxied, Action: nf.Drop{}, Why: "Cilium's L7 proxy would connect from the node's IP"})
-		case c.Hook == nf.PreroutingTranslated: // the chain that classifies pods' packets
-			// Position 1 is after the chain's first rule, which handles the packets that arrive with a fwmark.
-			c.Rules = slices.Insert(c.Rules, 1, nf.Rule{
-				Match: nf.Match{State: nf.Untracked, NotMark: &toProxy, NotIn: cfg.Device, SrcSet: knownPodSet}, Action: nf.Return{},
-				Why: "the CNI has turned conntrack off: the packet comes again by the inlet, tracked",
-			})
 		case c.Name == hairpinSource: // the chain that masquerades hairpin connections
 			// The chain's rule masquerades only connections to endpoints on this node. Add a copy for all endpoints.
 			rule := c.Rules[0]

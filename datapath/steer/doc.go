@@ -1,6 +1,6 @@
 // Package steer builds the agent's nftables rules. They mark the packets of selected pods for the tunnel, drop such packets on
 // any other interface, and preserve their source address until a gateway SNATs it. The package only describes the rules, and
-// does no I/O. The comment on the function Table lists the paths that a packet can take.
+// does no I/O. Start at Node.Table.
 //
 // # Classification
 //
@@ -13,12 +13,11 @@
 // No route may match the cluster's own addresses. Subtracting them from each destination would need map elements in proportion
 // to routes times nodes. So they are in separate hash sets, one for each prefix length, which are checked between the two maps.
 //
-// # Pods that the agent does not know
+// # Packets that no route steers
 //
-// A pod that the agent does not know yet may be selected, so its packets to any route's destination are dropped. The drop comes
-// after the conntrack lookup, so that the pod's replies to inbound connections still pass. It comes before conntrack confirms
-// the entry, so that the retransmission counts as a new connection and is classified again. Once the agent knows the pod, this
-// drop ends, and a packet that matches one of the pod's routes goes into the tunnel.
+// Some of these must not leave either, such as those of a pod that the agent does not know yet. Package cluster lists them as
+// "holds", and holds.go has their rules. unsteered.go ends the established connections that bypass the VIP. closed.go has the
+// substitutes for a table that is missing. All of them are built from one Node, and none reads another's chains.
 //
 // # Other software's marks
 //

@@ -27,7 +27,7 @@ type receiveChains struct {
 func (b *builder) receiveFromTunnel() (c receiveChains) {
 	// Only packets without a fwmark are checked. One that has a fwmark was already checked by a gateway on this host.
 	c.prerouting = nf.Chain{Name: "tunnel-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
-		{Match: nf.Match{Mark: &b.noMark, Protocol: b.udp, DstPort: b.cfg.Port, DstLocal: true}, Action: nf.Goto{Chain: "at-port"}},
+		{Match: nf.Match{Mark: &b.noMark, Protocol: b.udp, DstPort: b.Tunnel.Port, DstLocal: true}, Action: nf.Goto{Chain: "at-port"}},
 	}}
 	c.atPort = nf.Chain{Name: "at-port", Rules: []nf.Rule{
 		{Match: nf.Match{SrcSet: nodeSet}, Action: nf.NoTrack{}, Why: "avoid a second conntrack entry for each tunnelled flow"},
@@ -39,7 +39,7 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 	// Unknown senders are dropped at the input hook, and not at prerouting. A pod's source port may have been masqueraded to the
 	// tunnel's port, and before conntrack a reply to that pod looks like a tunnel packet.
 	c.input = nf.Chain{Name: "tunnel-input", Hook: nf.InputBefore, Early: true, Rules: []nf.Rule{
-		{Match: nf.Match{Protocol: b.udp, DstPort: b.cfg.Port, NotSrcSet: tunnelEndSet}, Action: nf.Goto{Chain: "stranger"}},
+		{Match: nf.Match{Protocol: b.udp, DstPort: b.Tunnel.Port, NotSrcSet: tunnelEndSet}, Action: nf.Goto{Chain: "stranger"}},
 	}}
 	c.unknownSender = nf.Chain{Name: "stranger", Rules: []nf.Rule{
 		{Match: nf.Match{NotMark: &b.noMark, State: nf.Untracked}, Action: nf.Return{}, Why: "a gateway on this host knows the sender"},
@@ -88,12 +88,12 @@ type callbackChains struct {
 func (b *builder) receiveCallbacks() (c callbackChains) {
 	// A callee is a pod that can receive callbacks. The rules in toCallee send packets for a callee to the chain "called". Those
 	// in fromCallee send a callee's packets to the chain that picks the VIP by the ct mark.
-	toCallee, fromCallee := b.marked.calleeRules(b.v6, "called", byConnVIPChain)
+	toCallee, fromCallee := b.Marked.calleeRules(b.IPv6, "called", byConnVIPChain)
 	// This chain gets the packets that have a fwmark, which pods' packets never have. If the packet comes out of the tunnel
 	// device, its fwmark identifies the VIP that it came through. Otherwise a gateway on this host has set the fwmark, and the
 	// packet is left alone.
 	c.markedIn = nf.Chain{Name: "marked-in", Rules: []nf.Rule{
-		{Match: nf.Match{NotIn: b.cfg.Device}, Action: nf.Return{}},
+		{Match: nf.Match{NotIn: b.Tunnel.Device}, Action: nf.Return{}},
 		{Match: nf.Match{HostZone: true, State: nf.New}, Action: nf.Goto{Chain: "new-call"}},
 		{Action: nf.Goto{Chain: "called"}},
 	}}
@@ -103,7 +103,7 @@ func (b *builder) receiveCallbacks() (c callbackChains) {
 		[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "called"}}, {Count: NoConnection, Action: nf.Drop{}, Why: "no known pod"}},
 	)}
 	c.called = nf.Chain{Name: "called"}
-	if len(b.vips) > 0 {
+	if len(b.VIPs) > 0 {
 		pin := nf.GotoByMark{Mask: b.noMark.Mask, To: b.chainForCallback}
 		c.called.Rules = []nf.Rule{
 			{Match: nf.Match{State: nf.New}, Action: pin},
@@ -112,12 +112,12 @@ func (b *builder) receiveCallbacks() (c callbackChains) {
 	}
 	c.called.Rules = append(c.called.Rules, nf.Rule{Action: nf.SetMark(b.noMark), Why: "the fwmark has identified the VIP and is no longer needed"})
 	c.keepDestination = nf.Chain{Name: "keep-called", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
-		{Match: nf.Match{In: b.cfg.Device, NotMark: &b.noMark, HostZone: true}, Action: nf.KeepDestination{}, Why: "a callback: later NAT chains may erase the fwmark that names its VIP"},
+		{Match: nf.Match{In: b.Tunnel.Device, NotMark: &b.noMark, HostZone: true}, Action: nf.KeepDestination{}, Why: "a callback: later NAT chains may erase the fwmark that names its VIP"},
 	}}
 	// The chain "any-reply" gets the replies that have no fwmark. It picks out those that may answer a callback: they have a ct
 	// mark, and do not come from the tunnel. It leaves all other replies alone.
 	c.anyReply = nf.Chain{Name: "any-reply", Rules: []nf.Rule{
-		{Match: nf.Match{NotIn: b.cfg.Device, NotConnMark: &b.noMark}, Action: nf.Goto{Chain: "marked-reply"}, Why: "maybe a pod's reply to a callback"},
+		{Match: nf.Match{NotIn: b.Tunnel.Device, NotConnMark: &b.noMark}, Action: nf.Goto{Chain: "marked-reply"}, Why: "maybe a pod's reply to a callback"},
 	}}
 	c.markedReply = nf.Chain{Name: "marked-reply", Rules: append([]nf.Rule{
 		{Match: nf.Match{DNATed: true}, Action: nf.Return{}, Why: "a port that this host publishes"},

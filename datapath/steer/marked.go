@@ -69,10 +69,11 @@ func (m Marked) IsCallee(addr netip.Addr) bool {
 
 // sets returns the nftables sets of the senders and the callees of one address family.
 func (m Marked) sets(v6 bool) []nf.Set {
-	ofFamily := func(addrs []netip.Addr) []netip.Addr {
-		return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return a.Is6() != v6 })
-	}
-	return []nf.Set{{Name: senderSet, Addrs: ofFamily(m.Senders)}, {Name: calleeSet, Addrs: ofFamily(m.Callees)}}
+	return []nf.Set{{Name: senderSet, Addrs: ofFamily(v6, m.Senders)}, {Name: calleeSet, Addrs: ofFamily(v6, m.Callees)}}
+}
+
+func ofFamily(v6 bool, addrs []netip.Addr) []netip.Addr {
+	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return a.Is6() != v6 })
 }
 
 // calleeRules returns two lists of rules. The first sends packets to an address for which IsCallee is true to toChain. The

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/datapath/tunnel"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -34,12 +33,13 @@ func TestANodeCostsTheSameWithAnyNumberOfRoutes(t *testing.T) {
 	entries := func(plan cluster.Plan) map[string]int {
 		retries := NewRetries(plan)
 		caught := NewCaught()
-		caught.Add(false, plan, cluster.UnknownPodRanges{}, cluster.Hairpin{}, Responses{})
+		pods := cluster.UnknownPodRanges{Ranges: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
+		caught.Add(nodeWith(plan, pods, nil), cluster.Hairpin{}, Responses{})
 		n := map[string]int{"retries": len(retries.Destinations) + len(retries.Except), "caught": len(caught.Except)}
 		for _, targets := range caught.Classes {
 			n["caught"] += len(nf.Flatten(targets))
 		}
-		for _, c := range Table(tunnel.DefaultConfig(), false, plan, cluster.UnknownPodRanges{}, nil, Marked{}).Classifiers {
+		for _, c := range nodeWith(plan, pods, nil).Table().Classifiers {
 			n[c.Name] = len(c.Except) + len(nf.Flatten(c.DefaultTargets))
 			for _, targets := range c.Classes {
 				n[c.Name] += len(nf.Flatten(targets))
@@ -49,7 +49,7 @@ func TestANodeCostsTheSameWithAnyNumberOfRoutes(t *testing.T) {
 	}
 	few := entries(tenants(10))
 	many := entries(tenants(110))
-	for _, name := range []string{routeClassifier, unknownPodClassifier, exclusiveClassifier, "retries", "caught"} {
+	for _, name := range []string{routeClassifier, "hold-unknown", "hold-exclusive", "retries", "caught"} {
 		if added := many[name] - few[name]; added != 200 {
 			t.Errorf("%s: 100 nodes add %d entries, want one for each address and pod CIDR", name, added)
 		}
@@ -58,7 +58,7 @@ func TestANodeCostsTheSameWithAnyNumberOfRoutes(t *testing.T) {
 
 func TestNothingTakesTheClustersOwnAddresses(t *testing.T) {
 	plan := tenants(3)
-	_, blocked := BlockedCIDRs(Table(tunnel.DefaultConfig(), false, plan, cluster.UnknownPodRanges{}, nil, Marked{}))
+	_, blocked := nodeWith(plan, cluster.UnknownPodRanges{}, nil).BlockedCIDRs()
 	for text, want := range map[string]bool{"172.16.2.7": false, "172.16.2.8": true, "10.1.0.255": false, "10.1.1.0": true, "192.0.2.10": false, "224.0.0.1": false} {
 		to := netip.MustParseAddr(text)
 		_, routed := plan.RouteOf(plan.Pods[0], cluster.Packet{Dst: to, Protocol: cluster.TCP, Port: 443})

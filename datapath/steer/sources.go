@@ -40,7 +40,7 @@ func CheckSources(t *nf.Table, cfg tunnel.Config, holderAPIPort uint16, plan clu
 	const podInterfaces, attached = "pod-interfaces", "attached"
 	t.InterfaceSets = append(t.InterfaceSets, nf.InterfaceSet{Name: podInterfaces, Indexes: wiring.PodInterfaces})
 	t.Sets = append(t.Sets,
-		nf.Set{Name: attached, Addrs: slices.DeleteFunc(slices.Clone(wiring.Attached), func(a netip.Addr) bool { return a.Is6() != t.IPv6 })},
+		nf.Set{Name: attached, Addrs: ofFamily(t.IPv6, wiring.Attached)},
 		nf.Set{Name: VIPSet, Addrs: plan.VIPs},
 	)
 	egressIPs := rootonly.FromBlocks(plan.Blocks, t.IPv6)

@@ -78,6 +78,11 @@ func node() cluster.UnknownPodRanges {
 	}
 }
 
+// nodeWith returns a node with the plan's holds.
+func nodeWith(p cluster.Plan, pods cluster.UnknownPodRanges, vips []tunnel.PolicyRoute) Node {
+	return Node{Tunnel: tunnel.DefaultConfig(), Plan: p, Pods: pods, VIPs: vips, Holds: cluster.NodeView{Plan: p, PodRanges: pods}.Holds()}
+}
+
 // lenient is the plan with its first routes failing open, and one exclusive.
 func lenient(open, exclusive int) cluster.Plan {
 	p := plan()
@@ -145,13 +150,15 @@ func TestTable(t *testing.T) {
 		for i := range c.gone {
 			policyRoutes[i].Gone = true
 		}
-		table := Table(tunnel.DefaultConfig(), slices.Equal(c.plan.VIPs, six().VIPs), c.plan, c.unknownPodRanges, policyRoutes,
-			Marked{Callees: c.unknownPodRanges.Known, CalleeRanges: c.unknownPodRanges.Ranges})
+		n := nodeWith(c.plan, c.unknownPodRanges, policyRoutes)
+		n.IPv6 = slices.Equal(c.plan.VIPs, six().VIPs)
+		n.Marked = Marked{Callees: n.Pods.Known, CalleeRanges: n.Pods.Ranges}
+		table := n.Table()
 		if err := table.Validate(); err != nil {
 			t.Errorf("%s: %v", c.file, err)
 		}
 		golden(t, c.file, table.Listing())
-		guard := Guard(table, tunnel.DefaultConfig())
+		guard := n.Guard()
 		if err := guard.Validate(); err != nil {
 			t.Errorf("the guard of %s: %v", c.file, err)
 		}
@@ -170,7 +177,7 @@ func TestANodesTunnelPacketsAreNoCallsOfAVIP(t *testing.T) {
 	}
 	for _, ofNode := range []bool{false, true} {
 		policyRoutes[0].InsideIsNodeAddr = ofNode
-		table := Table(tunnel.DefaultConfig(), false, p, node(), policyRoutes, Marked{})
+		table := nodeWith(p, node(), policyRoutes).Table()
 		if err := table.Validate(); err != nil {
 			t.Error(err)
 		}

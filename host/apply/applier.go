@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/netip"
 
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/internal/netfilter"
@@ -18,6 +19,8 @@ import (
 type Wanted struct {
 	Tunnel tunnel.Plan
 	Table  netfilter.Table
+	// Node is what an agent's table was built from, and gives its substitutes. It is nil on a gateway.
+	Node *steer.Node
 	// NoTunnel means that the table only drops packets. The host then needs no VXLAN endpoint of this family.
 	NoTunnel bool
 }
@@ -111,11 +114,11 @@ func (c *Applier) guardNewDevice(ctx context.Context, f Families) {
 // this run does not hang.
 func (c *Applier) apply(ctx context.Context, w Wanted, result *ApplyResult, applied func(v6 bool)) error {
 	if w.NoTunnel {
-		return errors.Join(c.applyRules(ctx, w.Table, result), c.removeTunnel(ctx, w.Table.IPv6))
+		return errors.Join(c.applyRules(ctx, w, result), c.removeTunnel(ctx, w.Table.IPv6))
 	}
 	tunnelErr := portowner.PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port) // names the process, if the port is in use
 	reconcile.Progress(ctx)
-	rulesErr := c.applyRules(ctx, w.Table, result)
+	rulesErr := c.applyRules(ctx, w, result)
 	reconcile.Progress(ctx)
 	if rulesErr == nil && applied != nil && !errors.Is(tunnelErr, vxlan.ErrNoIPv6) {
 		applied(w.Table.IPv6)
@@ -123,13 +126,13 @@ func (c *Applier) apply(ctx context.Context, w Wanted, result *ApplyResult, appl
 	return errors.Join(tunnelErr, rulesErr)
 }
 
-func (c *Applier) applyRules(ctx context.Context, table netfilter.Table, result *ApplyResult) error {
-	err := c.Filter.Apply(ctx, c.Tunnel, table)
+func (c *Applier) applyRules(ctx context.Context, w Wanted, result *ApplyResult) error {
+	err := c.Filter.Apply(ctx, c.Tunnel, w)
 	if rejected := (rejection{}); errors.As(err, &rejected) {
-		result.Rejected[table.IPv6] = true
+		result.Rejected[w.Table.IPv6] = true
 		result.MayLeak = result.MayLeak || rejected.mayLeak
 	} else {
-		result.Written[table.IPv6] = true
+		result.Written[w.Table.IPv6] = true
 	}
 	return err
 }

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
@@ -36,7 +35,8 @@ func TestBothFamiliesHaveRulesBeforeTheTunnelDeviceExists(t *testing.T) {
 	}
 	want := func(end string) *Wanted {
 		addr := netip.MustParseAddr(end)
-		return &Wanted{Tunnel: cfg.AgentPlan(addr, nil), Table: steer.Table(cfg, addr.Is6(), cluster.Plan{}, cluster.UnknownPodRanges{}, nil, steer.Marked{})}
+		node := steer.Node{Tunnel: cfg, IPv6: addr.Is6()}
+		return &Wanted{Tunnel: cfg.AgentPlan(addr, nil), Table: node.Table(), Node: &node}
 	}
 	c := Applier{Tunnel: device, Filter: filter}
 	if err := c.Apply(t.Context(), Families{Four: want("192.0.2.1"), Six: want("2001:db8::1")}, nil).Errors.Err(); err != nil {

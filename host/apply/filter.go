@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"strings"
+	"sync"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/hostfirewall"
@@ -28,12 +29,13 @@ const NFTables = "nftables"
 // Filter keeps one nftables table of Sallyport in the kernel, and the accept rules that the table needs in the host's own
 // firewall. For the agent's table (steer.TableName) it also keeps two tables that fail closed, so that selected pods never use
 // the node's IP:
-//   - the guard (steer.Guard), which drops their packets if other software removes the agent's table;
-//   - the fallback (steer.Fallback), a simpler table that is installed while the kernel rejects the agent's table.
+//   - the guard (steer.Node.Guard), which drops their packets if other software removes the agent's table;
+//   - the fallback (steer.Node.Fallback), a simpler table that is installed while the kernel rejects the agent's table.
 type Filter struct {
 	table          string
 	applier        *nft.Applier
-	guard          *nft.Applier // keeps steer.Guard; nil on a gateway, and if the kernel needs or allows no guard
+	guard          *nft.Applier // keeps the guard; nil on a gateway, and if the kernel needs or allows no guard
+	guardErrors    sync.Map     // by family (true: IPv6), why the kernel has rejected the guard
 	log            *slog.Logger
 	fallbackAbsent map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
 	hostFirewall   *firewall     // the accept rules in the host's firewall
@@ -61,34 +63,38 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 	}, nil
 }
 
-// Apply makes the kernel's table equal to table. If the kernel rejects the agent's table, Apply installs the fallback table. If
+// Apply makes the kernel's table equal to w.Table. If the kernel rejects the agent's table, Apply installs the fallback table. If
 // it rejects that too, Apply blocks the destinations with kernel routes of type "prohibit". The argument routes serves only to
 // add and remove those.
-func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) error {
-	if err := f.applier.Apply(ctx, table); err != nil {
-		return f.failClosed(ctx, routes, table, err)
+func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, w Wanted) error {
+	if err := f.applier.Apply(ctx, w.Table); err != nil {
+		return f.failClosed(ctx, routes, w.Node, err)
 	}
-	f.hostFirewall.want(table)
-	return errors.Join(f.applyGuard(ctx, table), f.removeFallback(ctx, routes, table.IPv6))
+	f.hostFirewall.want(w.Table)
+	return errors.Join(f.applyGuard(ctx, w.Node), f.removeFallback(ctx, routes, w.Table.IPv6))
 }
 
-// applyGuard updates the table of steer.Guard to match the agent's table. If that fails, it removes the guard. The node works
-// without a guard, but an outdated one would drop too much.
-func (f *Filter) applyGuard(ctx context.Context, table netfilter.Table) error {
+// applyGuard updates the guard. If that fails, it removes the guard, and Problems reports it. The node works without a guard, but
+// an outdated one would drop too much.
+func (f *Filter) applyGuard(ctx context.Context, node *steer.Node) error {
 	if f.guard == nil {
 		return nil
 	}
-	if err := f.guard.Apply(ctx, steer.Guard(table, f.hostFirewall.accepts.Tunnel)); err != nil {
-		f.log.Warn("selected pods will use the node's IP for a moment if other software flushes nftables", "error", err)
-		return f.removeGuard(ctx, table.IPv6)
+	err := f.guard.Apply(ctx, node.Guard())
+	if err == nil {
+		f.guardErrors.Delete(node.IPv6)
+		return nil
 	}
-	return nil
+	f.log.Warn("selected pods will use the node's IP for a moment if other software flushes nftables", "error", err)
+	defer f.guardErrors.Store(node.IPv6, err)
+	return f.removeGuard(ctx, node.IPv6)
 }
 
 func (f *Filter) removeGuard(ctx context.Context, v6 bool) error {
 	if f.guard == nil {
 		return nil
 	}
+	f.guardErrors.Delete(v6)
 	return f.guard.Remove(ctx, steer.GuardName, v6)
 }
 
@@ -102,27 +108,27 @@ func (r rejection) Unwrap() error { return r.error }
 
 // failClosed keeps selected pods from using the node's IP while the kernel rejects the agent's table. It returns applyErr, the
 // kernel's error, with its consequence for the pods.
-func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, table netfilter.Table, applyErr error) error {
+func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, node *steer.Node, applyErr error) error {
 	// Install nothing for a gateway's table, during a shutdown, or if this process may not change the table at all.
 	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(applyErr, nft.ErrNotPermitted) {
 		return rejection{applyErr, f.table == steer.TableName}
 	}
-	f.fallbackAbsent[table.IPv6] = false
-	consequence, failsClosed := f.installSubstitute(ctx, routes, table) // before Explain, whose probes take time
+	f.fallbackAbsent[node.IPv6] = false
+	consequence, failsClosed := f.installSubstitute(ctx, routes, node) // before Explain, whose probes take time
 	return rejection{fmt.Errorf("%w; %s", f.Explain(ctx, applyErr), consequence), !failsClosed}
 }
 
 // installSubstitute installs the best substitute for the agent's table that the kernel accepts, and describes the effect on pods.
 // failsClosed is false if the kernel accepts none.
-func (f *Filter) installSubstitute(ctx context.Context, routes *vxlan.Applier, table netfilter.Table) (consequence string, failsClosed bool) {
+func (f *Filter) installSubstitute(ctx context.Context, routes *vxlan.Applier, node *steer.Node) (consequence string, failsClosed bool) {
 	cfg := f.hostFirewall.accepts.Tunnel
-	if f.applier.Apply(ctx, steer.Fallback(table, cfg.Device)) == nil {
+	if f.applier.Apply(ctx, node.Fallback()) == nil {
 		// An empty plan removes the prohibit routes of an earlier attempt. If they stay, they only block more.
-		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, nil, nil))
+		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, node.IPv6, nil, nil))
 		return "selected pods' connections that are not steered yet are rejected", true
 	}
-	sources, destinations := steer.BlockedCIDRs(table)
-	if err := routes.ApplyRoutes(ctx, prohibit.Plan(cfg, table.IPv6, sources, destinations)); err != nil {
+	sources, destinations := node.BlockedCIDRs()
+	if err := routes.ApplyRoutes(ctx, prohibit.Plan(cfg, node.IPv6, sources, destinations)); err != nil {
 		return "selected pods may use the node's IP as their source: " + err.Error(), false
 	}
 	return "the routes' destinations are blocked by prohibit routes", true
@@ -179,9 +185,21 @@ func (f *Filter) Dropped(ctx context.Context, onlyIfAllDropped bool) []doctor.Dr
 	return f.hostFirewall.dropped(ctx, onlyIfAllDropped)
 }
 
-// Problems returns the problems with the host's own firewall: the accept rules cannot be added, or the firewall drops
-// everything.
-func (f *Filter) Problems() []cluster.Problem { return f.hostFirewall.problems() }
+// Problems reports a guard that the kernel has rejected, and the problems with the host's own firewall: the accept rules cannot be
+// added, or the firewall drops everything.
+func (f *Filter) Problems() []cluster.Problem {
+	problems := f.hostFirewall.problems()
+	for _, v6 := range []bool{false, true} {
+		if err, rejected := f.guardErrors.Load(v6); rejected {
+			problems = append(problems, cluster.Problem{
+				Object: cluster.Object{Name: "nftables table " + steer.GuardName}, Reason: cluster.Misconfigured,
+				Message: fmt.Sprintf("is missing, so selected pods use the node's IP for a moment if other software flushes nftables: %v: "+
+					"make that software flush only its own tables", err),
+			})
+		}
+	}
+	return problems
+}
 
 // Count reads the packet counters before and after the host's firewall now, without waiting for Run.
 func (f *Filter) Count(ctx context.Context) { f.hostFirewall.count(ctx) }

@@ -37,6 +37,9 @@ func (t Table) Listing() string {
 		if c.BeforeDNAT {
 			b.WriteString(" before DNAT")
 		}
+		if c.BeforeSNAT {
+			b.WriteString(" before SNAT")
+		}
 		b.WriteString("\n")
 		if len(c.Except) > 0 {
 			fmt.Fprintf(&b, "  except %s\n", join(c.Except))
@@ -152,6 +155,7 @@ func (m Match) String() string {
 	add(m.SrcNotLocal, "from another host's address")
 	add(m.Out != "", "out %s", m.Out)
 	add(m.NotOut != "", "out not %s", m.NotOut)
+	add(m.BeforeSNAT, "by its source before snat")
 	add(m.Src.IsValid(), "from %s", m.Src)
 	add(m.SrcNet.IsValid(), "from %s", m.SrcNet)
 	add(m.SrcSet != "", "from %s", m.SrcSet)
@@ -217,6 +221,10 @@ func actionText(a Action) string {
 		return ""
 	case Return:
 		return "return"
+	case Accept:
+		return "accept"
+	case Jump:
+		return "jump " + a.Chain
 	case Reset:
 		return "reset"
 	case Reject:

@@ -122,6 +122,8 @@ func chainsOf(a Action) []string {
 	switch a := a.(type) {
 	case Goto:
 		return []string{a.Chain}
+	case Jump:
+		return []string{a.Chain}
 	case GotoBySource:
 		return slices.Collect(maps.Values(a))
 	case GotoByDestination:

@@ -19,6 +19,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/bpf/cilium"
 	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/status"
@@ -44,13 +45,10 @@ const (
 // Config of a Searcher.
 type Config struct {
 	leaks.Config
-	// When a route gains a hostname, a pod may already have connections to it, which bypass the VIP. OlderConnectionsFile exists
-	// until those older connections are dealt with, so that a restarted agent can finish the work. It may be "".
-	OlderConnectionsFile string
-	Marks                tunnel.Marks
-	MarkOf               ctmark.Reader                     // reads the agent's ct mark of an entry
-	PodOf                func(*conntrack.Entry) netip.Addr // returns the pod's end of an entry
-	EventsHidden         func() bool                       // reports whether other software keeps conntrack events from showing leaks
+	Marks        tunnel.Marks
+	MarkOf       ctmark.Reader                     // reads the agent's ct mark of an entry
+	PodOf        func(*conntrack.Entry) netip.Addr // returns the pod's end of an entry
+	EventsHidden func() bool                       // reports whether other software keeps conntrack events from showing leaks
 	// Observers get each new entry of a selected pod, and each entry of conntrack zone 0 that a search reads.
 	Observers []func(*conntrack.Entry)
 	Catch     *cilium.Catcher // the BPF programs for Cilium; may be nil
@@ -64,9 +62,10 @@ type Searcher struct {
 	catch *cilium.Catcher // may be nil
 	log   *slog.Logger
 
-	searchMu               sync.Mutex
-	olderConnectionsMarker marker    // see Config.OlderConnectionsFile
-	suspects               *suspects // collects the conntrack entries that may be leaks
+	searchMu sync.Mutex
+	suspects *suspects // collects the conntrack entries that may be leaks
+	// keptRules means that the previous agent's rules were in place at the start. hasView is true from the first call of Expect.
+	keptRules, hasView bool
 	// RulesWereMissing is set if the agent's nftables rules may have been missing. The agent must then search when it next
 	// applies them.
 	RulesWereMissing atomic.Bool
@@ -74,30 +73,57 @@ type Searcher struct {
 
 // New returns a Searcher that knows no cluster state yet.
 func New(cfg Config) *Searcher {
-	olderConnectionsMarker := newMarker(cfg.OlderConnectionsFile)
-	cfg.OlderConnectionsLeft = olderConnectionsMarker.exists
+	detector := leaks.New(cfg.Config)
 	return &Searcher{
-		Detector: leaks.New(cfg.Config), suspects: newSuspects(cfg), olderConnectionsMarker: olderConnectionsMarker,
+		Detector: detector, suspects: newSuspects(cfg, detector), keptRules: !cfg.StartedWithoutRules,
 		marks: cfg.Marks, catch: cfg.Catch, log: cfg.Log,
 	}
 }
 
-// Expect records the plan that is about to be applied, and subscribes to the new conntrack entries of its pods.
-func (l *Searcher) Expect(plan cluster.Plan) {
-	l.Detector.Expect(plan)
-	if err := l.suspects.subscribe(plan); err != nil {
+// Expect records the view that is about to be applied, and subscribes to the new conntrack entries of its pods. It returns the
+// connections that the view's rules must spare. Only the apply may call it.
+func (l *Searcher) Expect(v leaks.View) steer.Grace {
+	if readAll := l.Detector.Expect(v, time.Now()); readAll {
+		l.suspects.mustDumpAll.Store(true)
+	}
+	if err := l.suspects.subscribe(v.Plan.PodAddrs()); err != nil {
 		l.log.Warn("leak detection dumps the conntrack table, because it gets no events", "error", err)
+	}
+	if !l.hasView && len(v.Plan.Pods) > 0 {
+		l.readBeforeRules()
+	}
+	l.hasView = l.hasView || v.Live || l.keptRules
+	return l.Spared()
+}
+
+// readBeforeRules finds the leaks from before the agent's start. The new rules would end them, and leave nothing to report.
+func (l *Searcher) readBeforeRules() {
+	l.searchMu.Lock()
+	defer l.searchMu.Unlock()
+	found, err := l.suspects.readBeforeRules()
+	if err != nil {
+		l.log.Warn("cannot search for connections that bypass the VIP", "error", err)
+	}
+	if l.keptRules {
+		l.Inherit(connectionsOf(found), time.Now())
+	}
+}
+
+// SetApplied records whether the rules are in the kernel. If they are not, no sweep may follow, so the next search dumps.
+func (l *Searcher) SetApplied(applied bool) {
+	if l.Detector.SetApplied(applied); !applied {
+		l.suspects.mustDumpAll.Store(true)
 	}
 }
 
 // Close ends the subscription to events.
-func (l *Searcher) Close() { _ = l.suspects.subscribe(cluster.Plan{}) }
+func (l *Searcher) Close() { _ = l.suspects.subscribe(nil) }
 
 // drain reads the pending conntrack events, and keeps their suspects for the next search.
 func (l *Searcher) drain() {
 	l.searchMu.Lock()
 	defer l.searchMu.Unlock()
-	l.suspects.drain(sync.OnceValue(l.Begin)) // Begin copies the detector's state, so it is called only if an event needs that
+	l.suspects.drain()
 }
 
 // Search looks for leaks once, and ends those that the detector selects. The same pass over conntrack can also do a sweep, which
@@ -105,24 +131,17 @@ func (l *Searcher) drain() {
 func (l *Searcher) Search(alsoSweep sweep.Scope) error {
 	l.searchMu.Lock()
 	defer l.searchMu.Unlock()
-	defer func() {
-		if err := l.olderConnectionsMarker.set(l.MayHaveOlderConnections(time.Now())); err != nil {
-			l.log.Warn("a restart now would spare the connections that are older than a hostname", "error", err)
-		}
-	}()
-	search := l.Begin()
-	// Read the pending conntrack events, and check on a sample whether other software clears the agent's ct marks. Skip both
-	// during a sweep, because new pods are waiting for it to end. Also skip them if the node has no selected pod (Idle).
-	if alsoSweep.Stale == nil && !search.Idle() {
-		l.suspects.drain(func() *leaks.Search { return search })
-		l.suspects.checkMarks()
+	began := time.Now()
+	if alsoSweep.Stale == nil { // new pods wait for a sweep, so it does no more than it must
+		l.suspects.drain()
+		l.suspects.checkSample()
 	}
 	// alreadyEnded has the connections that have begun and ended since the last search.
-	entries, alreadyEnded, err := l.suspects.read(search, alsoSweep)
+	entries, alreadyEnded, err := l.suspects.read(alsoSweep)
 	if err != nil {
 		return err
 	}
-	pastNetfilter, err := l.pastNetfilter(search)
+	pastNetfilter, err := l.pastNetfilter()
 	if err != nil {
 		return err
 	}
@@ -139,14 +158,11 @@ func (l *Searcher) Search(alsoSweep sweep.Scope) error {
 			return err
 		}
 	}
-	toEnd := search.Judge(suspects, func(addr netip.Addr) bool { return local[addr] }, time.Now())
+	toEnd := l.Judge(suspects, func(addr netip.Addr) bool { return local[addr] }, began)
 	for _, r := range l.NewReports() {
-		// Make the next search dump all entries. Whatever caused this leak may have cleared the ct mark of older connections
-		// too.
-		l.suspects.mustDumpAll = true
 		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
 	}
-	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !toEnd[uint64(e.ID())] })
+	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !toEnd[uint64(e.ID())] || movesByItself(&e) })
 	// Open TCP connections get a reset, and the other entries are deleted.
 	err = sweep.End(l.marks, entries, (*conntrack.Entry).Open, l.log)
 	for _, b := range pastNetfilter {
@@ -157,16 +173,19 @@ func (l *Searcher) Search(alsoSweep sweep.Scope) error {
 	return err
 }
 
+// movesByItself reports whether the rules move a flow to the VIP with its entry, which must then stay. Without the entry, the
+// partner's next datagram would create one in reverse, and the pod's packets would count as replies.
+func movesByItself(e *conntrack.Entry) bool {
+	return e.Original.Protocol != unix.IPPROTO_TCP && e.Reply.Dst == e.Original.Src
+}
+
 // pastNetfilter returns the suspect connections that Cilium routes past netfilter, and that conntrack may therefore lack.
-func (l *Searcher) pastNetfilter(search *leaks.Search) ([]cilium.Bypassing, error) {
-	if l.catch == nil || search.Idle() {
+func (l *Searcher) pastNetfilter() ([]cilium.Bypassing, error) {
+	if l.catch == nil || !l.suspects.hasPods.Load() {
 		return nil, nil
 	}
-	return l.catch.Bypassing(func(b cilium.Bypassing) bool {
-		c := connectionPastNetfilter(b)
-		search.RecordExisting(c) // if the pod has just gained a hostname, notes c as older than that
-		return search.ShouldBeSteered(c)
-	})
+	isSuspect := l.Suspects()
+	return l.catch.Bypassing(func(b cilium.Bypassing) bool { return isSuspect(connectionPastNetfilter(b)) })
 }
 
 // connectionPastNetfilter converts a connection that has no conntrack entry. Its ID is its opening time in nanoseconds, counted
@@ -233,11 +252,12 @@ func (l *Searcher) ProblemsOf(pods []cluster.Pod) (problems []cluster.Problem) {
 func (l *Searcher) KeepIndex(ctx context.Context) { l.suspects.index.Run(ctx) }
 
 // Run searches on a timer, because a leak may have a cause that the agent never hears of. It calls changed when the
-// reports have changed.
+// reports have changed, or a grace period has ended.
 func (l *Searcher) Run(ctx context.Context, changed func()) {
 	ticks := 0
 	reconcile.Every(ctx, drainEvery, func(context.Context) {
-		if ticks++; ticks%int(searchEvery/drainEvery) != 0 && !l.SearchDue(time.Now()) {
+		graceIsOver := l.GraceIsOver(time.Now())
+		if ticks++; ticks%int(searchEvery/drainEvery) != 0 && !graceIsOver {
 			l.drain()
 			return
 		}
@@ -246,7 +266,7 @@ func (l *Searcher) Run(ctx context.Context, changed func()) {
 			l.log.Warn("cannot search for connections that bypass the VIP", "error", err)
 		}
 		after, _ := l.Reports()
-		if !slices.EqualFunc(before, after, func(a, b leaks.Report) bool { return a.Problem() == b.Problem() }) {
+		if graceIsOver || !slices.EqualFunc(before, after, func(a, b leaks.Report) bool { return a.Problem() == b.Problem() }) {
 			changed()
 		}
 	})

@@ -46,7 +46,8 @@ func newWatchedNode(t *testing.T) *watchedNode {
 		}
 	}
 	n.Searcher = New(Config{
-		Marks: testedMarks, MarkOf: anyMark, PodOf: (*conntrack.Entry).Pod,
+		Config: leaks.Config{StartedWithoutRules: true, Booted: time.Now()},
+		Marks:  testedMarks, MarkOf: anyMark, PodOf: (*conntrack.Entry).Pod,
 		EventsHidden: func() bool { return n.hidden }, Observers: []func(*conntrack.Entry){countDumps}, Log: log,
 	})
 	t.Cleanup(n.Close)
@@ -65,12 +66,13 @@ func (n *watchedNode) must(err error) {
 
 func (n *watchedNode) route(cidr string) {
 	snap := cluster.Snapshot{
-		Routes: []cluster.Route{{Name: "a", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(cidr)}}}},
+		Routes: []cluster.Route{{Name: "a", Created: time.Unix(1, 0), VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix(cidr)}}}},
 		Pods:   []cluster.Pod{{Namespace: "shop", Name: "web", UID: "1", Addrs: []netip.Addr{watchedPod}, Annotation: "a", Annotated: true}},
 	}
 	plan, _ := cluster.Build(snap, nil)
-	n.Expect(plan)
-	n.RecordView(leaks.View{Snapshot: snap, Plan: plan, Live: true, Applied: true}, time.Now())
+	n.Expect(leaks.View{Snapshot: snap, Plan: plan, Live: true})
+	n.SetApplied(true)
+	n.must(n.Search(sweep.Scope{Pods: plan.PodAddrs()})) // as the sweep after an apply
 }
 
 // open creates the entry of a connection that has been idle for days.
@@ -101,7 +103,6 @@ func TestEventsShowLeaksWithoutADump(t *testing.T) {
 	n.open("203.0.113.5", 0)
 	n.must(conntrack.Delete(n.open("203.0.113.5", 0)))
 	n.finds("an open and a reset connection", 2, 0)
-	n.finds("after a new report", 2, 1)
 	n.finds("steady again", 2, 0)
 }
 
@@ -135,11 +136,11 @@ func TestAConnectionFromBeforeItsDestinationNeverBecomesALeak(t *testing.T) {
 	n.open("203.0.113.200", 0)
 	n.finds("outside the route", 0, 0)
 	n.route("203.0.113.0/24")
-	n.finds("a wider route", 0, 1)
-	if present, _, err := n.suspects.read(n.Begin(), sweep.Scope{}); err != nil || len(present) != 1 {
+	n.finds("a wider route", 0, 0)
+	if present, _, err := n.suspects.read(sweep.Scope{}); err != nil || len(present) != 1 {
 		t.Errorf("the next search gets %d suspects, so the verdict is forgotten: %v", len(present), err)
 	}
-	n.suspects.mustDumpAll = true
+	n.suspects.mustDumpAll.Store(true)
 	n.finds("a later dump", 0, 1)
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/netns"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/model"
 )
 
 // loaded returns a Catcher in a new network namespace, with a BPF file system of its own.
@@ -108,38 +109,6 @@ type packet struct {
 	flags        byte // of TCP, or the type of ICMP
 }
 
-// actsOn follows the table's own rules from its first classifier on, and reports whether a classifier matches.
-func actsOn(table nf.Table, chain string, p packet) bool {
-	inSet := func(name string) bool {
-		return slices.ContainsFunc(table.Sets, func(s nf.Set) bool { return s.Name == name && slices.Contains(s.Addrs, p.src) })
-	}
-	matches := func(t nf.Target) bool {
-		return t.CIDR.Contains(p.dst) && !slices.ContainsFunc(t.Except, func(e netip.Prefix) bool { return e.Contains(p.dst) }) &&
-			(len(t.Ports) == 0 || slices.ContainsFunc(t.Ports, func(r nf.ProtocolPorts) bool {
-				return r.Protocol == p.protocol && r.Ports.First <= p.dport && p.dport <= r.Ports.Last
-			}))
-	}
-	rules := table.Chains[slices.IndexFunc(table.Chains, func(c nf.Chain) bool { return c.Name == chain })].Rules
-	for _, r := range rules[slices.IndexFunc(rules, func(r nf.Rule) bool { _, is := r.Action.(nf.Classify); return is }):] {
-		if m := r.Match; m.SrcNet.IsValid() && !m.SrcNet.Contains(p.src) || m.SrcSet != "" && !inSet(m.SrcSet) || m.NotSrcSet != "" && inSet(m.NotSrcSet) {
-			continue
-		}
-		by, classifies := r.Action.(nf.Classify)
-		if !classifies {
-			return actsOn(table, r.Action.(nf.Goto).Chain, p)
-		}
-		c := table.Classifiers[slices.IndexFunc(table.Classifiers, func(c nf.Classifier) bool { return c.Name == by.By })]
-		targets := c.DefaultTargets
-		if i := slices.IndexFunc(c.Sources, func(s nf.Source) bool { return s.Addr == p.src }); i >= 0 {
-			targets = c.Classes[c.Sources[i].Class]
-		}
-		if slices.ContainsFunc(targets, matches) && !slices.ContainsFunc(c.Except, func(e netip.Prefix) bool { return e.Contains(p.dst) }) {
-			return true
-		}
-	}
-	return false
-}
-
 // The forms that a packet can have.
 const (
 	plain       = "plain"
@@ -206,8 +175,10 @@ func TestTheProgramCatchesWhatTheClassifiersMatch(t *testing.T) {
 		caught, tables := steer.NewCaught(), map[bool]nf.Table{}
 		for _, v6 := range []bool{false, true} {
 			plan, unknownPodRanges := anyPlan(t, v6)
-			tables[v6] = steer.Table(tunnel.DefaultConfig(), v6, plan, unknownPodRanges, nil, steer.Marked{})
-			caught.Add(v6, plan, unknownPodRanges, cluster.Hairpin{}, steer.Responses{})
+			holds := cluster.NodeView{IPv6: v6, Plan: plan, PodRanges: unknownPodRanges}.Holds()
+			node := steer.Node{Tunnel: tunnel.DefaultConfig(), IPv6: v6, Plan: plan, Pods: unknownPodRanges, Holds: holds}
+			tables[v6] = node.Table()
+			caught.Add(node, cluster.Hairpin{}, steer.Responses{})
 		}
 		if rapid.IntRange(0, 9).Draw(t, "restart") == 0 {
 			c.tables = nil
@@ -233,7 +204,7 @@ func TestTheProgramCatchesWhatTheClassifiersMatch(t *testing.T) {
 			sport++
 			p.src, p.dst = addrIn(v6, pods, rapid.ByteMax(9).Draw(t, "pod")), addrIn(v6, partners, rapid.ByteMax(16).Draw(t, "partner"))
 			p.sport, p.dport = sport, anyPort.Draw(t, "port")
-			want := actsOn(tables[v6], "steer", p)
+			want := model.Follow(tables[v6], model.Packet{Src: p.src, Dst: p.dst, Protocol: p.protocol, Port: p.dport}, nf.PreroutingTranslated) != model.Passed
 			for _, form := range rapid.SampledFrom([][]string{{plain}, {plain}, {withOptions}, {first, later}, {later}}).Draw(t, "forms") {
 				exact := form != later && (form != withOptions || !v6) && (p.protocol != icmp || p.flags == ping)
 				if got := run(t, c.kernel.SallyCatch, p.frame(form)); want && !got || exact && got != want {

@@ -83,7 +83,7 @@ func realTables(t *testing.T) []nf.Table {
 		t.Fatal(err)
 	}
 	gw := snat.Config{Tunnel: cfg, Zone: 7, NodePorts: nf.Ports{First: 30000, Last: 32767}}
-	return []nf.Table{steer.Table(cfg, false, plan, cluster.UnknownPodRanges{}, policyRoutes, steer.Marked{}), snat.Table(gw, false, plan, policyRoutes)}
+	return []nf.Table{steer.Node{Tunnel: cfg, Plan: plan, VIPs: policyRoutes}.Table(), snat.Table(gw, false, plan, policyRoutes)}
 }
 
 func TestApplyWithNothingToDoWritesNothing(t *testing.T) {

@@ -98,8 +98,16 @@ func masked(mark wire.Field, is, isNot *netfilter.Masked) (s wire.Statement) {
 	return s
 }
 
+// source returns the packet's source address, or that of its connection before SNAT.
+func (w *wantedTable) source(beforeSNAT bool) wire.Field {
+	if beforeSNAT {
+		return w.family.OriginalSrc()
+	}
+	return w.family.Src()
+}
+
 func (w *wantedTable) matchHeaders(m netfilter.Match) (s wire.Statement) {
-	src, dst := w.family.Src(), w.family.Dst()
+	src, dst := w.source(m.BeforeSNAT), w.family.Dst()
 	if m.SrcNet.Bits() > 0 {
 		s = append(s, src.Within(m.SrcNet)...)
 	}
@@ -194,7 +202,7 @@ func matchConnection(m netfilter.Match) (s wire.Statement) {
 
 // matchLookups returns the matches of interfaces, of sets and of local addresses.
 func (w *wantedTable) matchLookups(m netfilter.Match) (s wire.Statement) {
-	src, dst := w.family.Src(), w.family.Dst()
+	src, dst := w.source(m.BeforeSNAT), w.family.Dst()
 	add := func(name string, match func(string) wire.Statement) {
 		if name != "" {
 			s = append(s, match(name)...)

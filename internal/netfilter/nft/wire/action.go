@@ -14,6 +14,7 @@ import (
 // Actions without arguments.
 var (
 	Drop       = fromExprs(&expr.Verdict{Kind: expr.VerdictDrop})
+	Accept     = fromExprs(&expr.Verdict{Kind: expr.VerdictAccept})
 	Return     = fromExprs(&expr.Verdict{Kind: expr.VerdictReturn})
 	NoTrack    = fromExprs(&expr.Notrack{})
 	Masquerade = fromExprs(&expr.Masq{})

@@ -1,0 +1,181 @@
+package leaks
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/internal/netfilter"
+)
+
+// Grace is how long a connection that is older than its route may go on, so that a request can finish.
+const Grace = 20 * time.Second
+
+// period is a time in which connections may bypass the VIP.
+type period struct {
+	end    time.Time
+	silent bool // the connections may not go to a partner at all, so they are not reported
+}
+
+// periods has the running grace periods. One that is over stays until a search has seen its connections, because the rules
+// would end them, and so remove the evidence for a report.
+type periods struct {
+	ofPod         map[netip.Addr]period
+	ofDestination map[netip.Prefix]period
+}
+
+// of returns the latest end of the periods that cover a connection, or the zero period. It is silent if all of them are.
+func (p periods) of(c Connection) period {
+	found, covered := p.ofPod[c.Pod]
+	for cidr, next := range p.ofDestination {
+		if cidr.Contains(c.To.Addr()) {
+			found.silent = next.silent && (found.silent || !covered)
+			covered = true
+			if next.end.After(found.end) {
+				found.end = next.end
+			}
+		}
+	}
+	return found
+}
+
+// anyOver reports whether a period has ended.
+func (p periods) anyOver(now time.Time) bool {
+	over := func(p period) bool { return !now.Before(p.end) }
+	return slices.ContainsFunc(slices.Collect(maps.Values(p.ofPod)), over) || slices.ContainsFunc(slices.Collect(maps.Values(p.ofDestination)), over)
+}
+
+// deleteOver deletes the periods that have ended, and reports whether there were any.
+func (p periods) deleteOver(now time.Time) bool {
+	before := len(p.ofPod) + len(p.ofDestination)
+	maps.DeleteFunc(p.ofPod, func(_ netip.Addr, p period) bool { return !now.Before(p.end) })
+	maps.DeleteFunc(p.ofDestination, func(_ netip.Prefix, p period) bool { return !now.Before(p.end) })
+	return len(p.ofPod)+len(p.ofDestination) < before
+}
+
+// Spared returns the connections that the rules must not end yet.
+func (d *Detector) Spared() steer.Grace {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.rulesSpareTooMuch = false
+	pods := slices.Collect(maps.Keys(d.grace.ofPod))
+	for _, pod := range d.view.Plan.Pods {
+		if pod.Disputed {
+			pods = append(pods, pod.Addr)
+		}
+	}
+	return steer.Grace{Pods: cluster.SortedAddrs(pods), Destinations: slices.SortedFunc(maps.Keys(d.grace.ofDestination), netip.Prefix.Compare)}
+}
+
+// gracePods begins a period for each pod that has gained a route, unless the route has applied since the pod's start. former has
+// the pods of the previous view.
+func (d *Detector) gracePods(before cluster.Plan, former map[netip.Addr]podID, now time.Time) {
+	plan := d.view.Plan
+	var started map[podID]time.Time
+	for _, pod := range plan.Pods {
+		had := routesOf(before, pod.Addr)
+		formerPod, addrWasUsed := former[pod.Addr]
+		isNew := former != nil && formerPod != d.pods[pod.Addr]
+		if isNew {
+			delete(d.grace.ofPod, pod.Addr)
+		}
+		if isNew && started == nil {
+			started = startTimes(d.view.Pods)
+		}
+		for _, r := range pod.Routes {
+			switch route := &plan.Routes[r]; {
+			case slices.ContainsFunc(had, func(b int) bool { return before.Routes[b].Name == route.Name }):
+			case isNew && (addrWasUsed || precedes(route.Created, started[d.pods[pod.Addr]])):
+			case d.hadNoRules && d.precedesRules(route):
+			default:
+				d.grace.ofPod[pod.Addr] = period{end: now.Add(Grace)}
+			}
+		}
+	}
+}
+
+func startTimes(pods []cluster.Pod) map[podID]time.Time {
+	started := make(map[podID]time.Time, len(pods))
+	for i := range pods {
+		started[idOf(&pods[i])] = pods[i].Created
+	}
+	return started
+}
+
+// graceDestinations begins a period for each destination that a route with pods on this node has gained.
+func (d *Detector) graceDestinations(before cluster.Plan, now time.Time) {
+	formerRoutes := make(map[string]*cluster.PlannedRoute, len(before.Routes))
+	for i := range before.Routes {
+		formerRoutes[before.Routes[i].Name] = &before.Routes[i]
+	}
+	for i := range d.view.Plan.Routes {
+		route := &d.view.Plan.Routes[i]
+		former := formerRoutes[route.Name]
+		if former == nil || former.Pods == 0 || route.Pods == 0 {
+			continue // its pods have a period of their own, or need none
+		}
+		for _, added := range slices.Concat(addedTo(former.Destinations, route.Destinations), addedTo(former.InPool, route.InPool)) {
+			hadAddrs := added.Host != "" && slices.ContainsFunc(former.Destinations, func(f cluster.Destination) bool { return f.Host == added.Host })
+			// A node that has started without rules gets the hostnames' first addresses a little later than the routes.
+			if added.Host != "" && !hadAddrs && now.Before(d.resolvedBy) && d.precedesRules(route) {
+				continue
+			}
+			d.grace.ofDestination[added.CIDR.Masked()] = period{end: now.Add(Grace), silent: hadAddrs}
+		}
+	}
+}
+
+// addedTo returns the destinations of now that before lacks.
+func addedTo(before, now []cluster.Destination) (added []cluster.Destination) {
+	same := func(a, b cluster.Destination) bool {
+		return a.CIDR == b.CIDR && slices.Equal(a.Except, b.Except) && slices.Equal(a.Ports, b.Ports)
+	}
+	if slices.EqualFunc(before, now, same) {
+		return nil
+	}
+	byCIDR := make(map[netip.Prefix][]cluster.Destination, len(before))
+	for _, d := range before {
+		byCIDR[d.CIDR] = append(byCIDR[d.CIDR], d)
+	}
+	for _, d := range now {
+		if !slices.ContainsFunc(byCIDR[d.CIDR], func(b cluster.Destination) bool { return same(b, d) }) {
+			added = append(added, d)
+		}
+	}
+	return added
+}
+
+// graceFormerClusterAddrs begins a period for each CIDR that routes match because it has stopped being the cluster's own, such
+// as a deleted node's. It reports whether there is one.
+func (d *Detector) graceFormerClusterAddrs(before cluster.Plan, now time.Time) (found bool) {
+	plan := d.view.Plan
+	if slices.Equal(before.Excluded, plan.Excluded) {
+		return false
+	}
+	var former []netfilter.Target
+	for _, cidr := range before.Excluded {
+		if _, stays := slices.BinarySearchFunc(plan.Excluded, cidr, netip.Prefix.Compare); !stays {
+			former = append(former, netfilter.Target{CIDR: cidr})
+		}
+	}
+	for _, cidr := range netfilter.Cover(former, plan.Excluded...) {
+		if _, covered := d.grace.ofDestination[cidr]; !covered && d.routes().covers(cidr.Addr()) {
+			d.grace.ofDestination[cidr] = period{end: now.Add(Grace), silent: true}
+			found = true
+		}
+	}
+	return found
+}
+
+// precedesRules reports whether a route is known to have existed when the node came up without rules: it is older than the boot,
+// or is in the saved view. That is so on a new or rebooted node. It is not so at a first installation, where the pods ran before
+// any route existed.
+func (d *Detector) precedesRules(route *cluster.PlannedRoute) bool {
+	return precedes(route.Created, d.cfg.Booted) || d.savedRoutes[route.Name]
+}
+
+// precedes reports whether a is known and not after b. Equal times count, because the API has whole seconds.
+func precedes(a, b time.Time) bool { return !a.IsZero() && !b.Before(a) }
