@@ -56,7 +56,7 @@ func (w *relayWorld) resolvesNames(z *lab.Zone) {
 	w.must(w.Partner.Admit(netip.PrefixFrom(theVIP, 32)))
 	w.must(w.Manifests.WriteRoute("resolved", `{vip: 192.0.2.10, namespaceSelector: {}, destinations: [{host: api.pay.example}]}`))
 	w.must(w.Annotate(selected(4), "payments,resolved"))
-	w.seenEventually(selected(4), lab.PublicAddr, theVIP, w.NodeIP(4))
+	w.seenEventually(selected(4), lab.PublicAddr, theVIP, w.OwnAddrs(4)...)
 }
 
 // startWithNames is startRelayWorld with a DNS server on the worker.

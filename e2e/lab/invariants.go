@@ -99,11 +99,23 @@ func (l *Lab) ExpectLeaks(expected func(Refusal) bool) (end func() error) {
 	}
 }
 
+// OwnAddrs returns the IPv4 addresses to which node j may masquerade its pods.
+func (l *Lab) OwnAddrs(j int) []netip.Addr {
+	addrs := []netip.Addr{l.NodeIP(j), OutsideAddr(j)}
+	for _, u := range l.uplinks(j) {
+		addrs = append(addrs, u.nodeAddr())
+	}
+	return addrs
+}
+
 // FromNodes matches the packets that have the address of one of the nodes, or of one of their pods.
 func (l *Lab) FromNodes(nodes ...int) func(Refusal) bool {
 	var sources []netip.Prefix
 	for _, j := range nodes {
-		sources = append(sources, PodCIDR(j), netip.PrefixFrom(l.NodeIP(j), 32), netip.PrefixFrom(OutsideAddr(j), 32))
+		sources = append(sources, PodCIDR(j))
+		for _, a := range l.OwnAddrs(j) {
+			sources = append(sources, netip.PrefixFrom(a, a.BitLen()))
+		}
 	}
 	sources = withTwins(sources)
 	return func(r Refusal) bool { return anyContains(sources, r.Source) }

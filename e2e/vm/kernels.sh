@@ -34,7 +34,8 @@ walks 6.12
 splits 6.12
 vm 6.12 "$smoke|TestVMNetwork"
 vm 6.12 $retries
-vm 6.12 "$smoke|TestVMRelays" $lacks
+vm 6.12 "$smoke|TestVMRelaysAfterAKill" $lacks
+vm 6.12 'TestVMRelays$' NF_TABLES_ARP,NFT_FIB_NETDEV # the lab's cloud needs the other options
 vm 6.12 TestVMLacksANeededOption NFT_CT
 vm 6.12 TestVMLacksNFTables NF_TABLES
 export NICS=virtio-net,vmxnet3,e1000e

@@ -20,10 +20,12 @@ status=0
 tests() { bin/checks test -vet=off -count=1 "$@" || status=1; }
 if [ -z "$(ls "$SALLYPORT_RECORDING")" ]; then
 	echo "== Recording: $extent"
-	tests '-run=^TestTheKernelAcceptsEveryTableOfAnyView$' ./agent
+	views='-run=^TestTheKernelAcceptsEveryTableOfAnyView$'
 	if [ "$extent" = sample ]; then
+		go test -vet=off -count=1 "$views" ./agent -rapid.checks=5 || status=1
 		tests '-run=^TestARouteWorksWithEachFieldAtItsLimit$' ./e2e
 	else
+		tests "$views" ./agent
 		tests -short -parallel="${LABS:-7}" '-skip=^(TestMany|TestRecordWhatAReleaseStores)' ./e2e
 	fi
 fi
