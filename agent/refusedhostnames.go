@@ -28,8 +28,11 @@ func (a *Agent) applyRules(ctx context.Context, run *applyRun) apply.ApplyResult
 		}
 		return whole
 	}
+	plan := run.plan
+	run.plan = plan.WithoutHostnameRules()
 	run.rulesPlan = run.rulesPlan.WithoutHostnameRules()
 	a.buildWanted(run)
+	run.plan = plan
 	reduced := a.kernel.Apply(ctx, run.families, nil)
 	if len(reduced.Rejected) == 0 {
 		a.hostnameRefusal.problems = run.plan.RefusedHostnameProblems(a.cfg.NodeName)
