@@ -61,7 +61,7 @@ func asRequested(m message) (_ message, ours bool) {
 }
 
 func routingShape(m message) string {
-	shape := fmt.Sprint(m.Type, m.Header[:tableAt], m.Header[protocolAt:], m.Attributes.lengths())
+	shape := fmt.Sprintf("%d %x %x%s", m.Type, m.Header[:tableAt], m.Header[protocolAt:], m.Attributes.lengths())
 	if m.Type == unix.RTM_NEWROUTE {
 		shape += parse(m.Attributes.get(unix.RTA_METRICS)).lengths() + parse(m.Attributes.get(unix.RTA_ENCAP)).lengths()
 	}
