@@ -32,11 +32,13 @@ func TestTheKernelAcceptsTheRecording(t *testing.T) {
 	counts := map[string]int{}
 	for file, r := range readRecording(t, os.Getenv(Variable)) {
 		kind, name, load := r.loader()
-		counts[kind]++
-		t.Run(fmt.Sprintf("%s %s of %s in %s", kind, name, r.Origin, file), func(t *testing.T) { must(t, load(t)) })
+		t.Run(fmt.Sprintf("%s %s of %s in %s", kind, name, r.Origin, file), func(t *testing.T) {
+			must(t, load(t))
+			counts[kind]++
+		})
 	}
-	if fmt.Println("recorded:", counts); len(counts) < 3 {
-		t.Error("the recording lacks tables, routing or programs")
+	if fmt.Println("loaded:", counts); len(counts) < 3 {
+		t.Error("the kernel has not loaded tables, routing and programs")
 	}
 }
 
@@ -267,5 +269,6 @@ func (p *program) load(t *testing.T) error {
 		}
 		return err
 	}
-	return errors.New("no object file has this program")
+	t.Skip("it is of another build that ran on the machine, such as the last release")
+	return nil
 }
