@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
@@ -12,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // This file makes a selected pod's address count only from that pod's interface. steer.CheckSources has the rules that tell the
@@ -69,10 +71,22 @@ func (a *Agent) trustedLinks(run *applyRun) map[netip.Addr]cluster.PodLink {
 	return links
 }
 
+// followMovedAddrs applies the view again when a selected pod's address has moved to another port of its bridge.
+func (a *Agent) followMovedAddrs(ctx context.Context) {
+	reconcile.Every(ctx, 2*time.Second, func(context.Context) {
+		if a.podPorts.FollowMoves() {
+			a.loop.Kick()
+		}
+	})
+}
+
 // sourcesPart repairs the bridges' table, counts its drops, and reports what this node cannot enforce.
 func (a *Agent) sourcesPart() part {
 	return part{
-		Tasks: []task.Task{{Name: "table watch", Run: func(ctx context.Context) error { return a.tables.Watch(ctx, a.log, a.loop.Repair) }}},
+		Tasks: []task.Task{
+			{Name: "table watch", Run: func(ctx context.Context) error { return a.tables.Watch(ctx, a.log, a.loop.Repair) }},
+			{Name: "moved addresses", Run: task.Infallible(a.followMovedAddrs)},
+		},
 		Describe: func(s *status.Status, _ cluster.Plan) {
 			if counts, has := s.Dropped[steer.ForgedSource]; has {
 				onBridges := a.podPorts.Dropped()

@@ -14,8 +14,26 @@ import (
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
 
+// peer is the other end of a bridge port, with its addresses of one family.
+type peer struct {
+	port  int
+	up    bool
+	addrs []netip.Addr
+}
+
 // portsByAddress returns the newest bridge port whose peer has an address as its only one of that family.
 func portsByAddress() (map[netip.Addr]int, error) {
+	peers, err := listPeers()
+	ports := map[netip.Addr]int{}
+	for _, p := range peers {
+		if len(p.addrs) == 1 {
+			ports[p.addrs[0]] = max(ports[p.addrs[0]], p.port)
+		}
+	}
+	return ports, err
+}
+
+func listPeers() (peers []peer, _ error) {
 	links, err := listwatch.RetryDump(netlink.LinkList)
 	if err != nil {
 		return nil, fmt.Errorf("list interfaces: %w", err)
@@ -29,7 +47,6 @@ func portsByAddress() (map[netip.Addr]int, error) {
 	if err := unix.SetsockoptInt(s.FD(), unix.SOL_NETLINK, unix.NETLINK_GET_STRICT_CHK, 1); err != nil {
 		return nil, fmt.Errorf("ask for strict netlink checks: %w", err)
 	}
-	ports := map[netip.Addr]int{}
 	var errs []error
 	for _, l := range links {
 		port := l.Attrs()
@@ -42,12 +59,12 @@ func portsByAddress() (map[netip.Addr]int, error) {
 			case errors.Is(err, unix.EINVAL), errors.Is(err, unix.ENODEV): // the pod has just gone
 			case err != nil:
 				errs = append(errs, fmt.Errorf("list the addresses behind %s: %w", port.Name, err))
-			case len(addrs) == 1:
-				ports[addrs[0]] = max(ports[addrs[0]], port.Index)
+			default:
+				peers = append(peers, peer{port.Index, port.RawFlags&unix.IFF_LOWER_UP != 0, addrs})
 			}
 		}
 	}
-	return ports, errors.Join(errs...)
+	return peers, errors.Join(errs...)
 }
 
 // peerAddrs returns the configured addresses of a veth's other end. It leaves out link-local ones, and those from router

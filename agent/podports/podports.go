@@ -6,8 +6,8 @@
 // A bridge learns from whoever sends, so its tables cannot tell the port. The kernel can: it lists the addresses of the veth at a
 // port's other end. A port qualifies if the address is the only one of its family there. That leaves out an address that a pod
 // has added to its own, such as a floating one. If several ports qualify, the newest wins, because the CNI gives a pod its address
-// together with a new port. The binding then lasts as long as the pod, and moves only if
-// its port is gone. A new agent reads it from the kernel's table.
+// together with a new port. The binding then lasts as long as the pod. It moves only if its port is gone, or if that
+// port's pod has given the address up while another has it. A new agent reads it from the kernel's table.
 //
 // # The evidence
 //
@@ -47,6 +47,7 @@ type Binder struct {
 	former   map[netip.Addr]binding // the bindings before the last Update, until Retire
 	bridgeOf map[int]int            // as of the last Update
 	unbound  []cluster.PlannedPod   // the pods that are on a bridge, and for which no port qualifies
+	dropped  wire.Counts            // at the last FollowMoves
 	findErr  error
 	writeErr error
 }
@@ -63,6 +64,33 @@ func (b *Binder) Forget(addrs []netip.Addr) {
 	for _, a := range addrs {
 		delete(b.bindings, a)
 	}
+}
+
+// FollowMoves moves the binding of each address that has left its port for another one, and reports whether there was any. The
+// kernel sends no event about another namespace's addresses. But such a pod's frames are dropped, so FollowMoves looks at the
+// ports whenever the table has dropped more.
+func (b *Binder) FollowMoves() (moved bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.bindings) == 0 {
+		return false
+	}
+	before := b.dropped
+	if b.dropped = b.Dropped(); b.dropped == before {
+		return false
+	}
+	peers, err := listPeers()
+	if err != nil {
+		return false
+	}
+	for addr, bound := range b.bindings {
+		stays := slices.ContainsFunc(peers, func(p peer) bool { return p.port == bound.port && p.up && slices.Contains(p.addrs, addr) })
+		if i := slices.IndexFunc(peers, func(p peer) bool { return p.up && slices.Equal(p.addrs, []netip.Addr{addr}) }); i >= 0 && !stays {
+			b.bindings[addr] = binding{port: peers[i].port, pod: bound.pod}
+			moved = true
+		}
+	}
+	return moved
 }
 
 // Update binds the selected pods' addresses, and returns the port of each that has one. Write takes the result to the kernel.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/agent/podlinks"
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/debian"
 	"github.com/sallyport/sallyport/e2e/ethernet"
 	"github.com/sallyport/sallyport/e2e/netns"
@@ -102,6 +103,38 @@ func TestAnAddressIsBoundToThePortThatGotIt(t *testing.T) {
 	if tables := n.sh("nft list tables"); tables != "" {
 		t.Errorf("a node without bindings has %q", tables)
 	}
+}
+
+func TestABindingFollowsAnAddressThatHasMoved(t *testing.T) {
+	n := newNode(t)
+	n.sh("ip address add 10.244.1.1/24 dev cni0")
+	var pods []*netns.NS
+	for _, port := range []int{11, 12} {
+		pod := ethernet.Namespace(t, fmt.Sprint("pod", port))
+		n.sh(fmt.Sprintf("ip link add veth%[1]d index %[1]d master cni0 up type veth peer name eth0 netns %[2]s; ip -n %[2]s link set eth0 up", port, pod.Name))
+		pods = append(pods, pod)
+	}
+	configure := func(pod *netns.NS, verb string) {
+		n.sh(fmt.Sprintf("ip -n %[1]s address %[2]s %[3]s/24 dev eth0; ip -n %[1]s address %[2]s %[4]s dev eth0", pod.Name, verb, addrs[0], addrs[1]))
+	}
+	isDropped := func(pod *netns.NS) {
+		before := n.Dropped()
+		await.True(t, "a frame is dropped", func() bool {
+			_, _ = pod.Run("ping", "-c1", "-W0.05", "10.244.1.1")
+			return n.Dropped() != before
+		})
+	}
+	configure(pods[0], "add")
+	n.binds("at first", "a", 11)
+	configure(pods[1], "add")
+	if isDropped(pods[1]); n.FollowMoves() {
+		t.Error("a neighbour has taken the binding")
+	}
+	configure(pods[0], "delete")
+	if isDropped(pods[1]); !n.FollowMoves() {
+		t.Error("the binding stays at a port without the address")
+	}
+	n.binds("after the move", "a", 12)
 }
 
 // An administrator saves the ruleset, and the host loads it at the next boot, when the pods' interfaces are gone.
