@@ -106,6 +106,7 @@ func youngPod(n *node)   { n.pod.Created = n.route.Created }
 func unselected(n *node) { n.pod.Annotation = "" }
 func noRoute(n *node)    { n.route.Name = "other" }
 func noPod(n *node)      { n.pod.Addrs = nil }
+func failOpen(n *node)   { n.route.FailOpen = true }
 func nextPod(n *node)    { n.pod.UID = "2" }
 func elsewhere(n *node)  { n.route.Destinations = to("198.51.100.0/24") }
 func closed(n *node)     { n.conn.Open = false }
@@ -182,7 +183,8 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"a new destination", []step{youngPod, while(elsewhere)}, afterGrace, ended},
 		{"a running container's first manifest", []step{oldRoute, while(noPod)}, afterGrace, ended},
 		{"a late name under a wildcard", []step{wildcard, connected, later, resolved}, afterGrace, ended},
-		{"failClosed false", []step{oldRoute, func(n *node) { n.route.FailOpen = true }}, never, open},
+		{"failClosed becomes true", []step{oldRoute, failOpen, connected, connected, func(n *node) { n.route.FailOpen = false }}, afterGrace, ended},
+		{"failClosed false", []step{oldRoute, failOpen}, never, open},
 		{"refused rules", []step{oldRoute, func(n *node) { n.unapplied = true }}, never, "cannot apply"},
 		{"IPVS", []step{steered, byService, func(n *node) { n.local = service.Addr() }}, never, "IPVS"},
 		{"a route to a ClusterIP", []step{byService, func(n *node) { n.route.Destinations = to("10.96.0.7/32") }}, afterGrace, ended},
@@ -275,6 +277,7 @@ func TestHowLongAReportLasts(t *testing.T) {
 	n.search()
 	expect("it has closed", 0, 0)
 	n.route.FailOpen = false
+	steered(n)
 	for i := range 10 {
 		n.conn.ID++
 		n.search(n.conn)

@@ -87,7 +87,7 @@ func (d *Detector) gracePods(before cluster.Plan, former map[netip.Addr]podID, n
 		}
 		for _, r := range pod.Routes {
 			switch route := &plan.Routes[r]; {
-			case slices.ContainsFunc(had, func(b int) bool { return before.Routes[b].Name == route.Name }):
+			case slices.ContainsFunc(had, func(b int) bool { return isAsStrict(&before.Routes[b], route) }):
 			case isNew && (addrWasUsed || precedes(route.Created, started[d.pods[pod.Addr]])):
 			case d.hadNoRules && d.precedesRules(route):
 			default:
@@ -95,6 +95,11 @@ func (d *Detector) gracePods(before cluster.Plan, former map[netip.Addr]podID, n
 			}
 		}
 	}
+}
+
+// isAsStrict reports whether former is the same route, and has ended the connections that route does.
+func isAsStrict(former, route *cluster.PlannedRoute) bool {
+	return former.Name == route.Name && (!former.FailOpen || route.FailOpen)
 }
 
 func startTimes(pods []cluster.Pod) map[podID]time.Time {

@@ -42,10 +42,11 @@ const (
 
 // verdict is what a connection got when a search first found it. Later searches keep it.
 type verdict struct {
-	cause   cause
-	grace   period
-	last    time.Time // when a search last found the connection
-	counted bool      // the connection was reported, and is counted in Detector.total
+	cause      cause
+	grace      period
+	last       time.Time // when a search last found the connection
+	failedOpen bool      // its route did at that time
+	counted    bool      // the connection was reported, and is counted in Detector.total
 }
 
 // verdictLasts is how long a verdict is kept after its connection was last seen, because a dump can miss an entry.
@@ -79,6 +80,10 @@ func (d *Detector) Judge(suspects []Connection, isLocal func(netip.Addr) bool, b
 		if !known {
 			v = d.firstVerdict(c, route, byService, isLocal, began)
 		}
+		if v.failedOpen && !route.FailOpen {
+			v.grace = d.grace.of(c)
+		}
+		v.failedOpen = route.FailOpen
 		v.last = began
 		if !began.Before(v.grace.end) {
 			// Without the rules, the pod's next connection would not be steered either.
