@@ -2,7 +2,7 @@
 // and gateways trust a packet by its source address, and every socket of a host has that address. So the sending host has to
 // tell its users apart. The agent and the gateway both have these rules, because a host may run only one of them.
 //
-// The evidence is the user of the packet's socket. The tunnel's own packets have no such socket, and the daemons run as root.
+// The evidence is the user of the packet's socket. The tunnel's own packets have no such socket, and a daemon's own user counts as root.
 package rootonly
 
 import (
