@@ -12,12 +12,11 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// A kernel enforces what it can, and status reports the rest. A routed lab needs no table of the family bridge itself.
+// A kernel enforces what it can, and status reports the rest.
 func TestVMSources(t *testing.T) {
-	w := startPlain(t, lab.Options{Routed: true, Nodes: 2, GatewayNodes: []int{1}, Masquerade: lab.MasqueradeNft}, families).watchForgeries()
+	w := startPlain(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, Masquerade: lab.MasqueradeNft}, families).watchForgeries()
 	lacks := w.kernelLacks()
 	for _, f := range families {
-		w.must(w.RouteVIP(f.vip, 1))
 		w.sees(selected(2), f.partner, f.vip)
 		w.drops("a user", lab.Agent, 2, rootonly.Refused, w.tunnels(lab.Sender{Host: "n2", UID: lab.Nobody}, f, selected(2), forgedPort))
 		w.drops("a pod as the VIP", lab.Agent, 2, steer.ForgedSource, w.sends(borrowing(unselected(2), f.vip), f.partner, forgedPort, nil))

@@ -40,6 +40,9 @@ const switchTable = `table bridge lab {
 `
 
 func (l *Lab) switchRules() error {
+	if strings.Contains(os.Getenv("SALLYPORT_KERNEL_LACKS"), "NF_TABLES_BRIDGE") { // vm --without; such a lab has no faults
+		return nil
+	}
 	return l.onSwitch(fmt.Sprintf(switchTable, l.Options.GossipPort))
 }
 
