@@ -61,7 +61,10 @@ func tableOf(bindings map[netip.Addr]binding, ports []int) *wire.Transaction {
 				pairs = append(pairs, wire.Element{Key: wire.Addr(a) + wire.IndexKey(bound.port), Comment: bound.pod})
 			}
 		}
-		addSet(addrSet(f), addrs)
+		// With a size, the kernel chooses a faster hash table. If the set gets full, Keep replaces the table.
+		sized := addrSet(f)
+		sized.Size = 2*len(addrs) + 128
+		addSet(sized, addrs)
 		addSet(bindingSet(f), pairs)
 	}
 

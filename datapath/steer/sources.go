@@ -1,6 +1,7 @@
 package steer
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -44,9 +45,7 @@ func CheckSources(t *nf.Table, cfg tunnel.Config, holderAPIPort uint16, plan clu
 		nf.Set{Name: VIPSet, Addrs: plan.VIPs},
 	)
 	egressIPs := rootonly.FromBlocks(plan.Blocks, t.IPv6)
-	if len(plan.VIPs) > 0 { // the prefix spares most packets the lookup in the set
-		egressIPs = append(egressIPs, nf.Match{SrcNet: commonPrefix(plan.VIPs), SrcSet: VIPSet})
-	}
+	egressIPs = append(egressIPs, fromSet(t, VIPSet, nf.Match{}))
 
 	forged := func(m nf.Match, why string) nf.Rule {
 		m.WrongInterface = true
@@ -57,9 +56,11 @@ func CheckSources(t *nf.Table, cfg tunnel.Config, holderAPIPort uint16, plan clu
 		return forged(m, why)
 	}
 	const asNode, asPod = "a pod sends as a node or a holder", "the source is another interface's pod"
-	everyPacket := []nf.Rule{fromPod(nf.Match{Protocol: nf.Protocols{"udp"}, DstPort: cfg.Port, SrcSet: tunnelEndSet}, asNode)}
+	toTunnel := nf.Match{Protocol: nf.Protocols{"udp"}, DstPort: cfg.Port}
+	everyPacket := []nf.Rule{fromPod(fromSet(t, tunnelEndSet, toTunnel), asNode)}
 	if holderAPIPort != 0 {
-		everyPacket = append(everyPacket, fromPod(nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: holderAPIPort, SrcSet: nodeSet}, asNode))
+		toHolder := nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: holderAPIPort}
+		everyPacket = append(everyPacket, fromPod(fromSet(t, nodeSet, toHolder), asNode))
 	}
 	for _, m := range egressIPs {
 		everyPacket = append(everyPacket, fromPod(m, "a pod sends with an egress IP"))
@@ -67,19 +68,19 @@ func CheckSources(t *nf.Table, cfg tunnel.Config, holderAPIPort uint16, plan clu
 	asAttached := forged(nf.Match{SrcSet: attached, NotIn: Inlet}, asPod)
 
 	// Only chains of the prerouting hook can have these rules: see nf.Match.WrongInterface.
+	var checked []nf.Chain
 	for i := range t.Chains {
 		switch c := &t.Chains[i]; {
 		case c.Hook == nf.PreroutingTranslated: // after DNAT, so that no Service hides a port
 			if pinned := slices.IndexFunc(c.Rules, sendsToPinnedVIP); pinned >= 0 {
-				check := asAttached
-				check.Match.NotConnMark = c.Rules[pinned].Match.NotConnMark
-				c.Rules = slices.Insert(c.Rules, pinned, check)
+				checked = checkFirst(&c.Rules[pinned], asAttached)
 			}
 			c.Rules = slices.Concat(everyPacket, c.Rules)
 		case pinsToVIP(*c):
 			c.Rules = slices.Insert(c.Rules, 0, asAttached, fromPod(nf.Match{}, asPod))
 		}
 	}
+	t.Chains = append(t.Chains, checked...)
 
 	// A gateway on this host guards the egress IPs that the host has. One that the host has by mistake must keep working.
 	for i := range egressIPs {
@@ -94,6 +95,20 @@ func sendsToPinnedVIP(r nf.Rule) bool {
 	return is
 }
 
+// checkFirst puts a check between a rule for which sendsToPinnedVIP is true and each chain that it leads to, and returns the
+// chains in between. Other hooks use the same targets, so those cannot have the check.
+func checkFirst(r *nf.Rule, check nf.Rule) (chains []nf.Chain) {
+	byConnMark, _ := r.Action.(nf.GotoByConnMark)
+	targets := byConnMark.To
+	byConnMark.To = map[uint32]string{}
+	for _, mark := range slices.Sorted(maps.Keys(targets)) {
+		byConnMark.To[mark] = "check-" + targets[mark]
+		chains = append(chains, nf.Chain{Name: byConnMark.To[mark], Rules: []nf.Rule{check, {Action: nf.Goto{Chain: targets[mark]}}}})
+	}
+	r.Action = byConnMark
+	return chains
+}
+
 // pinsToVIP reports whether the chain gives a pod's new connection its VIP.
 func pinsToVIP(c nf.Chain) bool {
 	name, found := strings.CutPrefix(c.Name, toVIPPrefix)
@@ -101,13 +116,20 @@ func pinsToVIP(c nf.Chain) bool {
 	return found && err == nil
 }
 
-// commonPrefix returns the longest prefix that contains all the addresses, which are of one family.
-func commonPrefix(addrs []netip.Addr) netip.Prefix {
-	p := netip.PrefixFrom(addrs[0], addrs[0].BitLen())
-	for _, a := range addrs {
-		for !p.Contains(a) {
-			p = netip.PrefixFrom(p.Addr(), p.Bits()-1).Masked()
+// fromSet restricts m to the sources in one of the table's sets. It also gives m the longest prefix that contains the set, because
+// the kernel compares a prefix without a function call. For most packets the rule ends there.
+func fromSet(t *nf.Table, name string, m nf.Match) nf.Match {
+	m.SrcSet = name
+	for _, a := range t.Sets[slices.IndexFunc(t.Sets, func(s nf.Set) bool { return s.Name == name })].Addrs {
+		if a.Is6() != t.IPv6 {
+			continue
+		}
+		if !m.SrcNet.IsValid() {
+			m.SrcNet = netip.PrefixFrom(a, a.BitLen())
+		}
+		for !m.SrcNet.Contains(a) && m.SrcNet.Bits() > 0 {
+			m.SrcNet = netip.PrefixFrom(m.SrcNet.Addr(), m.SrcNet.Bits()-1).Masked()
 		}
 	}
-	return p
+	return m
 }
