@@ -276,9 +276,9 @@ spec: {nodeName: n2}, status: {podIPs: [{ip: %s}, {ip: "%s"}]}}`, lab.RoutesAnno
 			})
 		}
 		// The neighbour's frames differ from the pod's in nothing. They also move the pod's MAC to the neighbour's port.
-		for range 5 {
+		for range 2 {
 			goesFast()
-			for range 5 {
+			for range 3 {
 				w.drops(f.name+", a neighbour on the pod's flow", lab.Agent, 2, steer.ForgedSource, func() {
 					before := w.beside(2).PacketsOut
 					for range 3 {

@@ -36,6 +36,7 @@ vm 6.12 "$smoke|TestVMNetwork"
 vm 6.12 $retries
 vm 6.12 "$smoke|TestVMRelaysAfterAKill" $lacks
 vm 6.12 'TestVMRelays$' NF_TABLES_ARP,NFT_FIB_NETDEV # the lab's cloud needs the other options
+vm 6.12 TestVMSources NF_TABLES_BRIDGE
 vm 6.12 TestVMLacksANeededOption NFT_CT
 vm 6.12 TestVMLacksNFTables NF_TABLES
 export NICS=virtio-net,vmxnet3,e1000e
@@ -58,6 +59,6 @@ else
 	loads 5.10
 	walks 5.10
 	vm 5.10 "$smoke|TestBesideCilium"
-	vm 5.10 TestVMBlocks
+	vm 5.10 'TestVMBlocks|TestVMSources'
 fi
 exit $status
