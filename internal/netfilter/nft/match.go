@@ -229,7 +229,7 @@ func (w *wantedTable) matchLookups(m netfilter.Match) (s wire.Statement) {
 	lookUp(m.OriginalSrcSet, wire.Set.Has, w.family.OriginalSrc())
 	lookUp(m.OriginalDstSet, wire.Set.Has, w.family.OriginalDst())
 	lookUp(m.NotSrcSocket, wire.Set.Lacks, src, wire.Protocol, wire.SrcPort)
-	lookUp(m.InSet, wire.Set.Has, wire.InIndex)
+	lookUp(m.InSet, wire.Set.Has, wire.InKey)
 	if m.Unprivileged {
 		s = append(s, wire.Unprivileged...)
 	}
