@@ -20,7 +20,7 @@ func (n NodeView) routelessSenders() (from Senders) {
 			from.UnknownIn = n.PodRanges.Ranges
 		}
 	}
-	if slices.ContainsFunc(n.Plan.Routes, func(r PlannedRoute) bool { return r.AwaitsAddrs && r.Pods > 0 }) {
+	if slices.ContainsFunc(n.Plan.Routes, func(r PlannedRoute) bool { return r.AwaitsAddrs }) {
 		from.Pods = append(from.Pods, n.Plan.WithRoutes(func(r *PlannedRoute) bool { return r.AwaitsAddrs }).PodAddrs()...)
 		from.UnknownIn = n.PodRanges.Ranges
 	}

@@ -34,3 +34,11 @@ func TestWhichPodsAreRouteless(t *testing.T) {
 		}
 	}
 }
+
+// The hold on unknown pods has only the addresses that the node knows, and the route's first pod on the node is unknown at first.
+func TestUnknownPodsAreHeldWhileAHostnameIsAwaited(t *testing.T) {
+	n := NodeView{Plan: Plan{Routes: []PlannedRoute{{Name: "a", AwaitsAddrs: true}}}, PodRanges: UnknownPodRanges{Ranges: ranges("10.244.1.0/24")}}
+	if holds := n.Holds(); len(holds) != 1 || holds[0].Kind != HoldRouteless || len(holds[0].From.UnknownIn) != 1 {
+		t.Errorf("the holds are %+v", holds)
+	}
+}
