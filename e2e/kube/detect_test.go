@@ -42,6 +42,7 @@ const (
 ---
 {apiVersion: crd.projectcalico.org/v1, kind: IPPool, metadata: {name: services}, spec: {cidr: 172.21.0.0/16, allowedUses: [LoadBalancer]}}
 `
+	calicoEBPF  = "---\n{apiVersion: projectcalico.org/v3, kind: FelixConfiguration, metadata: {name: default}, spec: {bpfEnabled: true}}\n"
 	calicoBlock = "---\n{apiVersion: crd.projectcalico.org/v1, kind: IPAMBlock, metadata: {name: b}, spec: {cidr: 10.48.0.0/26}}\n"
 	openShift   = `---
 apiVersion: config.openshift.io/v1
@@ -130,7 +131,8 @@ func (p platform) uninstall() {
 func TestPlatformDetection(t *testing.T) {
 	own := cluster.TestAPIServer(t)
 	platform{own, t}.serves("crd.projectcalico.org/v1/IPPool", "crd.projectcalico.org/v1/IPAMBlock", "config.openshift.io/v1/Network",
-		"operator.openshift.io/v1/Network", "k3s.cattle.io/v1/Addon", "cilium.io/v2/CiliumNode")
+		"operator.openshift.io/v1/Network", "k3s.cattle.io/v1/Addon", "cilium.io/v2/CiliumNode",
+		"projectcalico.org/v3/IPPool", "projectcalico.org/v3/IPAMBlock", "projectcalico.org/v3/FelixConfiguration")
 	t.Run("a new installation", func(t *testing.T) { detects(t, own) })
 	t.Run("upgrades keep what was detected", func(t *testing.T) { keepsWhatWasDetected(platform{own, t}) })
 	t.Run("an upgrade from the last release keeps its settings", func(t *testing.T) { keepsTheReleasesSettings(platform{own, t}) })
@@ -153,6 +155,8 @@ func detects(t *testing.T, own *cluster.APIServer) {
 		{"k3s, and a value that equals the default", k3sNode, "agent.cni.binDir=/opt/cni/bin", []string{"k3s"}, services, "Your own values replace the platform's: agent.cni.binDir."},
 		{"k3s, without detection", k3sNode, "detectPlatform=false", []string{}, "", ""},
 		{"k3s with Calico", nodeOf("v1.34.3+k3s1", `["server","--flannel-backend","none"]`) + calicoPools + calicoBlock, "", []string{"calico"}, "cluster.podCIDRs={10.48.0.0/16}", "installation: calico."},
+		{"Calico 3.33 with eBPF", plainNode + strings.ReplaceAll(calicoPools+calicoBlock, "crd.projectcalico.org/v1", "projectcalico.org/v3") + calicoEBPF,
+			"", []string{"calico", "calico-ebpf"}, "cluster.podCIDRs={10.48.0.0/16}", `agent.bpfDir: "/sys/fs/bpf"`},
 		{"RKE2 with Canal", nodeOf("v1.34.3+rke2r1", "") + calicoPools, "", []string{"rke2"}, services, "installation: rke2."},
 		{"RKE2 with Cilium", nodeOf("v1.34.3+rke2r1", "") + ciliumWith("ipam: kubernetes"), "", []string{"rke2", "cilium"}, services + ",cluster.podCIDRs=null", "installation: rke2, cilium."},
 		{"OpenShift", plainNode + openShift, "", []string{"openshift"}, "cluster.podCIDRs={10.132.0.0/14},cluster.internalCIDRs={172.31.0.0/16}", "set routingViaHost"},

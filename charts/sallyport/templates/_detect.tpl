@@ -80,17 +80,39 @@ Without access to the cluster there are no objects, and nothing is detected. */}
 {{- end }}
 {{- end }}
 
+{{/* Returns Calico's objects of one kind as JSON. Called with root and the kind. Since 3.33 its CRDs can be in either API group.
+With the older group, its API server offers some kinds in the newer one too, but not IPAMBlock. */}}
+{{- define "sallyport.calico" -}}
+{{- $items := list }}
+{{- $apis := (first .).Capabilities.APIVersions }}
+{{- range list "crd.projectcalico.org/v1" "projectcalico.org/v3" }}
+  {{- if and ($apis.Has (print . "/IPAMBlock")) ($apis.Has (print . "/" (last $))) }}
+    {{- $items = or $items (include "sallyport.read" (list . (last $) "" "") | fromJson).items list }}
+  {{- end }}
+{{- end }}
+{{- toJson $items }}
+{{- end }}
+
 {{/* Only Calico's own IPAM has blocks. Canal has an IP pool too, but its pods take no addresses from it. */}}
 {{- define "sallyport.detect.calico" -}}
-{{- if and (.root.Capabilities.APIVersions.Has "crd.projectcalico.org/v1/IPAMBlock") (include "sallyport.read" (list "crd.projectcalico.org/v1" "IPAMBlock" "" "") | fromJson).items }}
+{{- if include "sallyport.calico" (list .root "IPAMBlock") | fromJsonArray }}
   {{- $pods := list }}
-  {{- range (include "sallyport.read" (list "crd.projectcalico.org/v1" "IPPool" "" "") | fromJson).items }}
+  {{- range include "sallyport.calico" (list .root "IPPool") | fromJsonArray }}
     {{- /* A disabled pool often lists external networks, to exempt them from masquerading. */}}
     {{- if and (not .spec.disabled) (has "Workload" (.spec.allowedUses | default (list "Workload"))) }}
       {{- $pods = append $pods .spec.cidr }}
     {{- end }}
   {{- end }}
   {{- include "sallyport.pick" (list . "calico" (dict "podCIDRs" $pods)) }}
+{{- end }}
+{{- /* Calico's operator also sets this field. */}}
+{{- $ebpf := false }}
+{{- range include "sallyport.calico" (list .root "FelixConfiguration") | fromJsonArray }}
+  {{- $ebpf = or $ebpf (dig "spec" "bpfEnabled" false .) }}
+{{- end }}
+{{- if $ebpf }}
+  {{- include "sallyport.pick" (list . "calico-ebpf" dict) }}
+  {{- include "sallyport.detect.memlock" . }}
 {{- end }}
 {{- end }}
 
