@@ -63,20 +63,6 @@ func kicked(change func(w *tracer) error) func(w *tracer) error {
 	}
 }
 
-// othersChanged has the programs look at the rules of others after a change, as they do every few minutes, until they
-// see the masquerade, or see it no more: whoever asks soon after another is given the same answer.
-func othersChanged(masquerades bool, change func(w *tracer) error) func(w *tracer) error {
-	return func(w *tracer) error {
-		err := change(w)
-		w.until(nil, func(r doctor.Report) bool { return found(r, masquerade) == masquerades })
-		return err
-	}
-}
-
-var masquerade = doctor.Finding{
-	Check: "masquerade", Severity: doctor.Warning, Object: cluster.ObjectOf("nftables table ip foreign, chain post, priority 50"), Found: "before Sallyport",
-}
-
 // roomForConnections has the sick node's agent read another nf_conntrack_max, "" for the kernel's, which is the whole
 // machine's and not to be changed: the file is covered where only that program sees it.
 func roomForConnections(most string) func(w *tracer) error {
@@ -168,19 +154,6 @@ var ailments = []ailment{
 		repair:  sh("n2", "nft delete table ip foreign"),
 		finding: problem(doctor.Warning, "nftables table ip foreign, chain pre", "fwmark bits 0x100"),
 		suffers: true, // the agent's answers to the gateway go astray
-	},
-	{
-		name: "a masquerade before ours",
-		fault: func(w *tracer) error {
-			err := othersChanged(true, sh("n2", "nft 'add table ip foreign; add chain ip foreign post { type nat hook postrouting priority 50; }; "+
-				"flush chain ip foreign post; add rule ip foreign post oifname sally0 masquerade'"))(w)
-			w.awaitSilent(selected(sickNode), lab.PublicAddr)
-			return err
-		},
-		repair: othersChanged(false, sh("n2", "conntrack -D -s 10.244.2.10; nft delete table ip foreign")), // else its connections go on as they were for minutes
-		status: []string{"nftables table ip foreign, chain post, priority 50", "applies SNAT before Sallyport does", "priority 96 or higher"}, at: map[lab.Role]int{lab.Agent: sickNode},
-		finding: masquerade,
-		step:    "connections", found: "enters the tunnel with source", cut: true,
 	},
 	{
 		name:  "a full connection-tracking table",

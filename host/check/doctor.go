@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/host/apply"
 	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/host/status"
-	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
@@ -63,6 +63,7 @@ func readKernel() doctor.Kernel {
 		if ignore, err := sysctl.Effective(l.Name, "arp_ignore"); err == nil {
 			k.ARPIgnore[l.Name] = ignore
 		}
+		k.Cilium = k.Cilium || l.Name == tunnel.CiliumHost
 		if l.Name != "kube-ipvs0" {
 			continue
 		}
@@ -74,6 +75,5 @@ func readKernel() doctor.Kernel {
 		}
 	}
 	slices.SortFunc(k.IPVSAddrs, netip.Addr.Compare)
-	k.EarlierSNAT, _ = nft.EarlierSNATChains()
 	return k
 }

@@ -34,7 +34,6 @@ var Checks = []Check{
 	{Name: "mark", Host: fwmarkReflect},
 	{Name: "kube-proxy", Host: kubeProxy},
 	{Name: "firewall", Host: firewall},
-	{Name: "masquerade", Host: masquerade},
 	{Name: "kernel", Host: kernel},
 	{Name: "conntrack", Host: conntrack},
 	{Name: "accounting", Host: accounting},
@@ -273,10 +272,18 @@ func paths(h Host) []Finding {
 		case found != "":
 			out = append(out, withReason(cluster.Misconfigured, finding(Error, object, found, cure))...)
 		}
-		out = append(out, withReason(cluster.Unanswered, slices.Concat(noPing(p), unanswered(p)))...)
+		for _, f := range withReason(cluster.Unanswered, slices.Concat(noPing(p), unanswered(p))) {
+			if h.Kernel.Cilium {
+				f.Cure += "; " + ciliumHostFirewall
+			}
+			out = append(out, f)
+		}
 	}
 	return out
 }
+
+const ciliumHostFirewall = "if Cilium's host firewall is on, a CiliumClusterwideNetworkPolicy must allow the nodes' egress to the VIP: " +
+	"see docs/networks/cilium.md#host-firewall"
 
 const noPingFound = "no ping of any size comes back"
 

@@ -139,7 +139,6 @@ func TestEachCheck(t *testing.T) {
 		{"tunnel dropped", func(h []Host) {
 			h[1].Firewall = []Dropped{{Packets: 7, Tunnelled: true, Device: "sally0", Port: 4793}}
 		}, "firewall", Error, "n2", "dropped 7 tunnel packets"},
-		{"masquerade", func(h []Host) { h[2].Kernel.EarlierSNAT = []string{"nftables table ip cni, chain x"} }, "masquerade", Warning, "n1", "before Sallyport"},
 		{"kernel", func(h []Host) { h[2].Kernel.Missing = []string{"maps of ranges", "zones"} }, "kernel", Error, "n1", "maps of ranges, zones"},
 		{"no events", func(h []Host) { h[0].Kernel.ConntrackEventsOff = true }, "conntrack", Error, "n1", "neither replicated nor audited"},
 		{"conntrack nearly full", func(h []Host) { h[2].Kernel.ConntrackCount = 85 }, "conntrack", Warning, "n1", "85 of 100"},
@@ -196,5 +195,14 @@ func TestAReportKeepsItsFacts(t *testing.T) {
 	hosts[0].Kernel.Release = "6.12.1"
 	if text, err := json.Marshal(Examine(hosts, nil)); err != nil || !strings.Contains(string(text), `"release":"6.12.1"`) {
 		t.Errorf("%s: %v", text, err)
+	}
+}
+
+func TestADeadPathBesideCiliumNamesItsHostFirewall(t *testing.T) {
+	for _, cilium := range []bool{false, true} {
+		found := paths(Host{Kernel: Kernel{Cilium: cilium}, Paths: []Path{{To: netip.MustParseAddr("192.0.2.10")}}})
+		if len(found) != 1 || strings.Contains(found[0].Cure, "CiliumClusterwideNetworkPolicy") != cilium {
+			t.Errorf("Cilium %t: %+v", cilium, found)
+		}
 	}
 }

@@ -85,8 +85,8 @@ type Kernel struct {
 	Unanswered []Portless `json:"unanswered,omitempty"`
 	// Neighbours has a gateway's neighbour tables.
 	Neighbours []Neighbours `json:"neighbours,omitempty"`
-	// EarlierSNAT lists other software's chains that can SNAT a connection before Sallyport's chain does.
-	EarlierSNAT []string `json:"earlier,omitempty"`
+	// Cilium is true if the node has Cilium, whose host firewall Sallyport cannot see.
+	Cilium bool `json:"cilium,omitempty"`
 	// MergesUDP has, for a gateway's interfaces, the features by which GRO merges forwarded UDP.
 	MergesUDP map[string][]string `json:"mergesUDP,omitempty"`
 	// TunnellingPods lists the node's pods that send VXLAN or Geneve through a VIP.

@@ -11,11 +11,8 @@ import (
 // the host's agent or gateway then says the same as doctor.
 func Obstacles(h Host) []cluster.Problem {
 	var problems []cluster.Problem
-	for _, f := range slices.Concat(fwmarkReflect(h), conntrackFull(h), masquerade(h)) {
+	for _, f := range slices.Concat(fwmarkReflect(h), conntrackFull(h)) {
 		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: f.Found + ": " + f.Cure}
-		if slices.Contains(h.Kernel.EarlierSNAT, f.Object.Name) {
-			p.Effect = cluster.Bypass // the traffic passes, but not with the VIP
-		}
 		if f.Object == conntrackObject {
 			p.Harm = cluster.Conntrack.OfAll() // on a gateway, the election counts it as a fault for all VIPs
 		}
@@ -67,16 +64,6 @@ func fwmarkReflect(h Host) []Finding {
 			out = append(out, finding(Error, cluster.KindSysctl.Named("net."+name+".fwmark_reflect"),
 				"is 1, so selected pods do not receive ICMP fragmentation needed errors, and their oversized packets are lost", "set it to 0, the kernel's default, on this node")...)
 		}
-	}
-	return withReason(cluster.Misconfigured, out)
-}
-
-// masquerade finds other software's chains that SNAT before Sallyport's chain does.
-func masquerade(h Host) []Finding {
-	var out []Finding
-	for _, chain := range h.Kernel.EarlierSNAT {
-		out = append(out, finding(Warning, cluster.Object{Name: chain}, "applies SNAT before Sallyport does",
-			"give that chain priority 96 or higher: the traffic that it masquerades is not SNATed to the VIP")...)
 	}
 	return withReason(cluster.Misconfigured, out)
 }

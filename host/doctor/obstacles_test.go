@@ -23,8 +23,6 @@ func TestObstaclesAreToldByStatusAsByTheChecks(t *testing.T) {
 		}, "sysctl net.ipv6.fwmark_reflect: is 1, so selected pods do not receive ICMP fragmentation needed errors, and their oversized packets are lost: set it to 0, the kernel's default, on this node"},
 		{"a full table", "conntrack", func(h *Host) { h.Kernel.ConntrackCount = 95 },
 			"connection tracking: is full: 95 of 100: raise net.netfilter.nf_conntrack_max: a full conntrack table drops all new connections on the host"},
-		{"a masquerade", "masquerade", func(h *Host) { h.Kernel.EarlierSNAT = []string{"nftables table ip cni, chain x, priority 50"} },
-			"nftables table ip cni, chain x, priority 50: applies SNAT before Sallyport does: give that chain priority 96 or higher: the traffic that it masquerades is not SNATed to the VIP"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			hosts := well()

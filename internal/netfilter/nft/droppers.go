@@ -10,9 +10,7 @@ import (
 // DroppingChains lists other software's base chains at the given hook that may drop packets: those with a drop policy, and
 // those whose table has a rule that drops or rejects. Each item names the chain and its policy.
 func DroppingChains(at netfilter.Hook) ([]string, error) {
-	// Search a chain's whole table for drops, because a base chain may jump to any other chain there.
-	table := func(p chainID) chainID { return chainID{p.family, p.table, ""} }
-	return foreignChains(table, drops, func(c chainShape, tableDrops bool) string {
+	return foreignChains(drops, func(c chainShape, tableDrops bool) string {
 		switch {
 		case c.kind == "" || c.hook != hooks[at].hook: // no base chain, or one at another hook
 		case c.policy != policyAccept:

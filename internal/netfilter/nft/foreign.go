@@ -278,17 +278,16 @@ func native32(v string) uint32 { return binary.NativeEndian.Uint32([]byte(v)) }
 
 // foreignChains lists the chains of other programs for which describe returns a text, each with that text.
 //
-// describe is told whether matches accepts any rule in the chain's scope. scope chooses how far that reaches. If it returns its
-// argument, only the chain's own rules count. If it clears the chain's name, all rules of the table count.
-func foreignChains(scope func(chainID) chainID, matches func(expressions string) bool, describe func(c chainShape, anyRuleMatches bool) string) ([]string, error) {
+// describe is told whether matches accepts any rule of the chain's table, because a base chain may jump to any other chain there.
+func foreignChains(matches func(expressions string) bool, describe func(c chainShape, anyRuleMatches bool) string) ([]string, error) {
 	var found []string
 	for _, f := range []family{ipv4, ipv6, wire.Inet} {
-		anyRuleMatches := map[chainID]bool{}
+		anyRuleMatches := map[string]bool{} // by table
 		err := retryInterrupted(func() error {
 			clear(anyRuleMatches)
 			return everyRule(f, func(at chainID, expressions string) error {
-				if at = scope(at); !anyRuleMatches[at] && matches(expressions) {
-					anyRuleMatches[at] = true
+				if !anyRuleMatches[at.table] && matches(expressions) {
+					anyRuleMatches[at.table] = true
 				}
 				return nil
 			})
@@ -308,7 +307,7 @@ func foreignChains(scope func(chainID) chainID, matches func(expressions string)
 				return nil, fmt.Errorf("list the chains of table %s %s: %w", f, table, err)
 			}
 			for chain, c := range chains {
-				if word := describe(c, anyRuleMatches[scope(chainID{f, table, chain})]); word != "" && !isOurTable(table) {
+				if word := describe(c, anyRuleMatches[table]); word != "" && !isOurTable(table) {
 					found = append(found, fmt.Sprintf("nftables table %s %s, chain %s, %s", f, table, chain, word))
 				}
 			}

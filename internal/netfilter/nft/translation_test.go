@@ -81,13 +81,13 @@ func TestSNAT(t *testing.T) {
 	})
 }
 
-// TestOursComesBeforeAMasquerade checks that another's masquerade at priority 100, made before or
+// TestOursComesBeforeAMasquerade checks that another's masquerade, made before or
 // after our rules, finds the connection bound already.
 func TestOursComesBeforeAMasquerade(t *testing.T) {
 	for _, rival := range []struct{ name, command string }{
 		{"iptables-nft", "iptables-nft -t nat -A POSTROUTING -s 10.244.0.0/16 -j MASQUERADE"},
 		{"iptables-legacy", "iptables-legacy -t nat -A POSTROUTING -s 10.244.0.0/16 -j MASQUERADE"},
-		{"nft", "nft add table ip cni ; add chain ip cni post { type nat hook postrouting priority 100 ; } ; add rule ip cni post ip saddr 10.244.0.0/16 masquerade"},
+		{"nft", "nft add table ip cni ; add chain ip cni post { type nat hook postrouting priority -190 ; } ; add rule ip cni post ip saddr 10.244.0.0/16 masquerade"},
 	} {
 		for _, when := range []string{"before", "after"} {
 			name := rival.name + " " + when

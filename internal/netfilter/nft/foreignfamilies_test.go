@@ -16,9 +16,6 @@ func TestChainsOfOthersOfEveryFamily(t *testing.T) {
 		t.Run(family, func(t *testing.T) {
 			netns.Test(t)
 			script := fmt.Sprintf(`table %[1]s theirs {
-	chain early { type nat hook postrouting priority 50; meta l4proto tcp masquerade; }
-	chain late { type nat hook postrouting priority 100; meta l4proto tcp masquerade; }
-	chain empty { type nat hook postrouting priority 40; }
 	chain guard { type filter hook forward priority 0; policy drop; meta mark set 0x1; }
 }`, family)
 			load := exec.Command("nft", "-f", "-") // not netns.Run: the test's own thread is in the namespace
@@ -27,9 +24,6 @@ func TestChainsOfOthersOfEveryFamily(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			table := "nftables table " + family + " theirs, chain "
-			if found, err := EarlierSNATChains(); err != nil || len(found) != 1 || found[0] != table+"early, priority 50" {
-				t.Errorf("earlier: %q, %v", found, err)
-			}
 			if found, err := DroppingChains(netfilter.ForwardFilter); err != nil || len(found) != 1 || found[0] != table+"guard, policy drop" {
 				t.Errorf("droppers: %q, %v", found, err)
 			}
