@@ -57,7 +57,7 @@ func (a *Agent) describeNode(run *applyRun, v6 bool) (steer.Node, []cluster.Prob
 	// A new pod may send before the agent knows it. pods has the addresses that such a pod can have. They are the node's pod
 	// CIDRs, plus the outliers: the bridge subnets and single pod addresses outside those CIDRs. Problems reports the pods outside
 	// the ranges, so the single addresses are added only after that call.
-	pods := cluster.NewUnknownPodRanges(run.snap, a.cfg.NodeName, v6, run.local.Pods, a.cfg.PodRanges)
+	pods := cluster.NewUnknownPodRanges(run.snap, a.cfg.NodeName, v6, run.local.Pods, a.dataPlane.PodCIDRs())
 	pods = pods.WithOutliers(cluster.OutlierAddrs{Subnets: run.outlierAddrs.Subnets}, v6)
 	problems := pods.Problems(run.snap.Routes, a.cfg.NodeName, v6)
 	pods = pods.WithOutliers(run.outlierAddrs, v6)

@@ -12,7 +12,7 @@ import (
 // ciliumLocalRule is the priority to which Cilium moves the ip rule for local addresses.
 const ciliumLocalRule = 100
 
-// Problems reports the agent's flags that do not suit a node with Cilium, each with the value to use instead.
+// Problems reports the agent's flags that do not suit a node with Cilium or Calico, each with the value to use instead.
 func (d *Plane) Problems() (problems []cluster.Problem) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -25,6 +25,14 @@ func (d *Plane) Problems() (problems []cluster.Problem) {
 	}
 	if d.hasCilium && !strings.HasPrefix(t.Device, tunnel.CiliumIgnoredPrefix) {
 		add("--tunnel-device", "it may attach its programs to %s, which cuts selected pods off: give all gateways and agents %s0", t.Device, tunnel.CiliumIgnoredPrefix)
+	}
+	// The agent stays ready, because Calico hands the packets that it masquerades to netfilter, and its pools do so by default.
+	if d.hasCalico && d.Catcher == nil {
+		problems = append(problems, cluster.Problem{
+			Object: cluster.Object{Name: "Calico"}, Field: "--bpf-dir", Reason: cluster.Misconfigured, Effect: cluster.Bypass,
+			Message: "its eBPF data plane runs without the agent's BPF programs, so selected pods are blocked without natOutgoing, " +
+				"and an FQDN destination's new addresses bypass the VIP: give /sys/fs/bpf",
+		})
 	}
 	// Catcher has Sallyport's BPF programs for Cilium, and is nil without --bpf-dir. The device steer.Inlet belongs to those
 	// programs, so here an earlier agent has left them behind.

@@ -1,7 +1,7 @@
 // Package dataplane handles the CNIs whose pods' packets bypass netfilter. The agent's nftables rules cannot "steer" such
 // packets, that is, send them into the tunnel to a VIP. Where possible, this package attaches BPF programs that return the
-// packets to netfilter. If that fails on a node with Cilium, it drops the packets with kernel routes of type prohibit, the
-// "blocking routes". It also reports why the node's pods cannot be steered.
+// packets to netfilter. If that fails on a node with Cilium or with Calico's eBPF data plane, it drops the packets with kernel
+// routes of type prohibit, the "blocking routes". It also reports why the node's pods cannot be steered.
 package dataplane
 
 import (
@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/vishvananda/netlink"
 
@@ -50,11 +51,14 @@ type Plane struct {
 	bpfLoaded        bool          // the BPF programs are loaded
 	noBlockingRoutes bool          // the kernel is known to have no blocking routes
 	overlay          overlay
+	ownCIDRs         []netip.Prefix // see PodCIDRs
+	ownCIDRsRead     time.Time
 	nodes            int // how many Nodes the view has
 
 	mu        sync.Mutex
 	routes    []cluster.PlannedRoute
 	hasCilium bool
+	hasCalico bool  // with its eBPF data plane
 	ovnShared bool  // OVN-Kubernetes runs in shared gateway mode
 	bpfErr    error // why the BPF programs could not be applied
 	blocking  bool  // the blocking routes are installed
@@ -108,6 +112,7 @@ func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []t
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.routes, d.hasCilium = plan.Routes, HasDevice(tunnel.CiliumHost)
+	d.hasCalico = HasDevice(tunnel.CalicoBPF)
 	d.ovnShared = slices.ContainsFunc(snap.Nodes, func(n cluster.Node) bool { return n.Name == d.cfg.Node && n.OVNShared })
 	if d.marksClash() {
 		return nil
@@ -152,14 +157,14 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	return len(unknownPodRanges.Ranges)+len(unknownPodRanges.Known) > 0
 }
 
-// Apply updates the BPF programs, after the rules are in place. If Cilium runs and the programs do not, it installs the blocking
+// Apply updates the BPF programs, after the rules are in place. If such a CNI runs and the programs do not, it installs the blocking
 // routes for the traffic of families, the IPv4 and IPv6 tables. It returns an error only if packets can still bypass the rules.
 func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster.Pod, families apply.Families) error {
 	var bpfErr error
 	if d.Catcher != nil {
 		bpfErr = d.Catcher.Apply(d.toCatch, cluster.OwnersOf(pods))
 	}
-	blocking := d.hasCilium && (d.Catcher == nil || bpfErr != nil)
+	blocking := (d.hasCilium || d.hasCalico) && (d.Catcher == nil || bpfErr != nil)
 	if !blocking {
 		families = apply.Families{}
 	}
@@ -180,13 +185,13 @@ func (d *Plane) FailsOpen() bool {
 	return d.ovnShared
 }
 
-// linksNeedApply reports whether a change of the network devices needs an apply: Cilium has come or gone, or a device that was
+// linksNeedApply reports whether a change of the network devices needs an apply: such a CNI has come or gone, or a device that was
 // set down may have lost the blocking routes.
 func (d *Plane) linksNeedApply() bool {
-	hasCilium := HasDevice(tunnel.CiliumHost)
+	hasCilium, hasCalico := HasDevice(tunnel.CiliumHost), HasDevice(tunnel.CalicoBPF)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.blocking || hasCilium != d.hasCilium
+	return d.blocking || hasCilium != d.hasCilium || hasCalico != d.hasCalico
 }
 
 // setBlockingRoutes installs blocking routes for the traffic that the tables in families would steer. If families is empty, it

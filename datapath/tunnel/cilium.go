@@ -35,3 +35,6 @@ const CiliumHost = "cilium_host"
 
 // CiliumOverlays are the devices by which Cilium in tunnel mode sends packets to the pods of other nodes.
 var CiliumOverlays = []string{"cilium_vxlan", "cilium_geneve"}
+
+// CalicoBPF is a device of Calico's eBPF data plane, which forwards pods' packets past netfilter as Cilium does.
+const CalicoBPF = "bpfin.cali"

@@ -16,6 +16,7 @@ import (
 // CiliumBypassPlan keeps pods from bypassing the VIP where Cilium forwards their packets in BPF, past netfilter. It returns ip
 // rules and kernel routes that make the route lookups from the sources to the destinations fail. The packets that Cilium hands
 // to netfilter have a fwmark and are not affected. Neither are the host's own packets, nor those of a gateway.
+// All this also holds for Calico's eBPF data plane.
 func CiliumBypassPlan(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) (tunnel.Plan, error) {
 	p := tunnel.OneTable(v6, cfg.BypassTable())
 	if len(sources) == 0 || len(destinations) == 0 {
