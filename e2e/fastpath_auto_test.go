@@ -29,11 +29,15 @@ func (w *world) left(j int, where, why string) {
 	})
 }
 
-// Without a word connections go beside netfilter. Where somebody shapes a pod, or counts connections on the host, they make way
-// by themselves, and say so.
+// Without a word connections go beside netfilter. That includes nodes with conntrack accounting, which Calico turns on. Where
+// somebody shapes a pod, they make way by themselves, and say so.
 func TestTheFastPathIsOnAndMakesWay(t *testing.T) {
 	t.Parallel()
-	w := start(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}})
+	w := newWorld(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, Everyday: true})
+	for j := 1; j <= 2; j++ {
+		w.sh(lab.NodeName(j), "sysctl -qw net.netfilter.nf_conntrack_acct=1")
+	}
+	w.begin()
 	pod := selected(2)
 	w.seenEventually(pod, partner, theVIP)
 	w.startChatter(w.speaker(pod))
@@ -60,11 +64,6 @@ func TestTheFastPathIsOnAndMakesWay(t *testing.T) {
 	w.left(2, port, "shaped")
 	run("tc qdisc replace dev " + port + " root pfifo_fast") // which many interfaces have
 	w.goesBeside(2)
-	run("sysctl -qw net.netfilter.nf_conntrack_acct=1")
-	w.left(2, "all connections", "nf_conntrack_acct is 1")
-	if f := w.status(lab.Agent, 2).FastPath; f.On || f.Flows > 0 {
-		t.Errorf("connections that somebody counts go beside netfilter: %+v", f)
-	}
 	w.noLeak()
 }
 
