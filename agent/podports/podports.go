@@ -11,8 +11,9 @@
 //
 // # The evidence
 //
-// The table drops a frame only if its port existed beside the address's port when the agent wrote the table. A new pod that reuses
-// the address has a newer port. So an outdated table cuts nobody off, while the agent is down or after a rollback.
+// A new pod may rightly reuse the address, on a newer port. Sallyport's CNI plugin tells the agent of such a pod, and does not let
+// it start while the agent is down. With that plugin, the table therefore checks new ports too. Without it, and after the agent
+// has stopped, the table checks only the ports that existed when it was written. So it cuts no new pod off, also after a rollback.
 //
 // The table sees only the frames for the node itself. A router pod that forwards a selected pod's packets back to the node without
 // NAT looks like a forger, and is dropped. Between pods, such packets pass.
@@ -42,27 +43,42 @@ type binding struct {
 type Binder struct {
 	tables *nft.TableReconciler
 
-	mu       sync.Mutex
-	bindings map[netip.Addr]binding
-	former   map[netip.Addr]binding // the bindings before the last Update, until Retire
-	bridgeOf map[int]int            // as of the last Update
-	unbound  []cluster.PlannedPod   // the pods that are on a bridge, and for which no port qualifies
-	dropped  wire.Counts            // at the last FollowMoves
-	findErr  error
-	writeErr error
+	mu             sync.Mutex
+	bindings       map[netip.Addr]binding
+	former         map[netip.Addr]binding // the bindings before the last Update, until Retire
+	bridgeOf       map[int]int            // as of the last Update
+	unbound        []cluster.PlannedPod   // the pods that are on a bridge, and for which no port qualifies
+	dropped        wire.Counts            // at the last FollowMoves
+	checksNewPorts bool
+	findErr        error
+	writeErr       error
 }
 
-// New returns a Binder with the bindings that an earlier agent has left in the kernel.
-func New(tables *nft.TableReconciler) *Binder {
-	return &Binder{tables: tables, bindings: readBindings(tables.Conn)}
+// New returns a Binder with the bindings that an earlier agent has left in the kernel. hasPlugin says that new pods pass
+// Sallyport's CNI plugin.
+func New(tables *nft.TableReconciler, hasPlugin bool) *Binder {
+	return &Binder{tables: tables, bindings: readBindings(tables.Conn), checksNewPorts: hasPlugin}
 }
 
-// Forget ends the bindings of addresses that the CNI has just assigned. Their former ports may not be gone yet.
+// Stop leaves a table that lets new ports pass, because no agent may follow.
+func (b *Binder) Stop() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.checksNewPorts && b.bridgeOf != nil {
+		b.checksNewPorts = false
+		b.write(b.bindings)
+	}
+}
+
+// Forget makes the next Update look for the ports of addresses that the CNI has just assigned, whose former ports may not be gone
+// yet. The bindings stay until then, because the agent's rules still steer these addresses.
 func (b *Binder) Forget(addrs []netip.Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, a := range addrs {
-		delete(b.bindings, a)
+		if bound, has := b.bindings[a]; has {
+			b.bindings[a] = binding{port: bound.port}
+		}
 	}
 }
 
@@ -157,22 +173,23 @@ func (b *Binder) Retire() {
 func (b *Binder) write(bindings map[netip.Addr]binding) {
 	b.writeErr = nil
 	if len(bindings) > 0 {
-		_, b.writeErr = b.tables.Keep(tableOf(bindings, b.neighbours(bindings)))
+		_, b.writeErr = b.tables.Keep(tableOf(bindings, b.listedPorts(bindings), b.checksNewPorts))
 	}
 	if len(bindings) == 0 || b.writeErr != nil {
 		b.writeErr = errors.Join(b.writeErr, b.tables.Remove(table))
 	}
 }
 
-// neighbours returns all ports of the bridges that have a binding. A port that is gone may have been on any bridge.
-func (b *Binder) neighbours(bindings map[netip.Addr]binding) []int {
+// listedPorts returns the ports of the bridges that have a binding, or with checksNewPorts those of the other bridges. A port that
+// is gone may have been on any bridge.
+func (b *Binder) listedPorts(bindings map[netip.Addr]binding) []int {
 	const unknown = 0
 	bridges := map[int]bool{}
 	for _, bound := range bindings {
 		bridges[b.bridgeOf[bound.port]] = true
 	}
 	ports := slices.Collect(maps.Keys(b.bridgeOf))
-	return slices.DeleteFunc(ports, func(port int) bool { return !bridges[unknown] && !bridges[b.bridgeOf[port]] })
+	return slices.DeleteFunc(ports, func(port int) bool { return (bridges[unknown] || bridges[b.bridgeOf[port]]) == b.checksNewPorts })
 }
 
 // Dropped counts the frames that the table has dropped.

@@ -32,7 +32,7 @@ func newNode(t *testing.T) *node {
 	tables, err := nft.NewTableReconciler()
 	ethernet.Must(t, err)
 	t.Cleanup(func() { _ = tables.Close() })
-	n := &node{t: t, tables: tables, Binder: New(tables)}
+	n := &node{t: t, tables: tables, Binder: New(tables, false)}
 	n.sh("ip link add cni0 up type bridge")
 	return n
 }
@@ -87,7 +87,7 @@ func TestAnAddressIsBoundToThePortThatGotIt(t *testing.T) {
 	n.binds("an older pod had taken the addresses", "a", 12)
 	n.addPod(13, addrs...)
 	n.binds("a newer pod takes the addresses", "a", 12)
-	n.Binder = New(n.tables)
+	n.Binder = New(n.tables, false)
 	n.binds("the agent has restarted", "a", 12)
 	n.binds("the addresses have a new owner, and the old port lingers", "b", 13)
 	n.addPod(14, addrs...)
@@ -95,6 +95,7 @@ func TestAnAddressIsBoundToThePortThatGotIt(t *testing.T) {
 	n.binds("the CNI has assigned the addresses again", "b", 14)
 	n.sh("for port in 11 12 13 14; do ip link del veth$port; done")
 	n.binds("the pod's port is gone", "b", 14)
+	n.Forget(addrs)
 	n.Update(nil, podlinks.Wiring{})
 	if n.Write(); !strings.Contains(n.sh("nft list ruleset"), addrs[0].String()) {
 		t.Error("an address is unbound while the rules may still steer it")
@@ -135,6 +136,28 @@ func TestABindingFollowsAnAddressThatHasMoved(t *testing.T) {
 		t.Error("the binding stays at a port without the address")
 	}
 	n.binds("after the move", "a", 12)
+}
+
+func TestANewPortIsCheckedWhileThePluginAnnouncesPods(t *testing.T) {
+	n := newNode(t)
+	n.Binder = New(n.tables, true)
+	n.sh("ip address add 10.244.1.1/24 dev cni0")
+	n.addPod(11, addrs...)
+	n.binds("at first", "a", 11)
+	pod := ethernet.Namespace(t, "new")
+	n.sh(fmt.Sprintf("ip link add veth12 master cni0 up type veth peer name eth0 netns %[1]s; ip -n %[1]s link set eth0 up; ip -n %[1]s address add %s/24 dev eth0", pod.Name, addrs[0]))
+	reachesNode := func() bool {
+		_, err := pod.Run("ping", "-c1", "-W0.05", "10.244.1.1")
+		return err == nil
+	}
+	await.True(t, "the new port's frames are dropped", func() bool {
+		if reachesNode() {
+			t.Fatal("a new pod has used its neighbour's address")
+		}
+		return n.Dropped().Packets > 0
+	})
+	n.Stop()
+	await.True(t, "a new pod can reuse the address after the agent has stopped", reachesNode)
 }
 
 // An administrator saves the ruleset, and the host loads it at the next boot, when the pods' interfaces are gone.

@@ -39,8 +39,9 @@ func identity(p cluster.PlannedPod) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// tableOf returns the table that drops the frames in which one of the ports claims another port's address.
-func tableOf(bindings map[netip.Addr]binding, ports []int) *wire.Transaction {
+// tableOf returns the table that drops the frames in which a port claims another port's address. It checks the listed ports, or
+// if allBut is true all others.
+func tableOf(bindings map[netip.Addr]binding, ports []int, allBut bool) *wire.Transaction {
 	var tx wire.Transaction
 	tx.ReplaceTable(table)
 	tx.AddCounter(table, counter, wire.Counts{})
@@ -70,7 +71,11 @@ func tableOf(bindings map[netip.Addr]binding, ports []int) *wire.Transaction {
 
 	const chain = "input"
 	const bridgeInput, priority = 1, -200 // NF_BR_LOCAL_IN, NF_BR_PRI_FILTER_BRIDGED
-	drop := wire.All(portSet.Has(wire.InKey), wire.Count(counter), wire.Drop)
+	isChecked := portSet.Has(wire.InKey)
+	if allBut {
+		isChecked = portSet.Lacks(wire.InKey)
+	}
+	drop := wire.All(isChecked, wire.Count(counter), wire.Drop)
 	claims := func(f wire.Family, addr wire.Field) wire.Statement {
 		return wire.All(addrSet(f).Has(addr), bindingSet(f).Lacks(addr, wire.InKey), drop)
 	}
