@@ -57,10 +57,16 @@ func CheckSources(t *nf.Table, cfg tunnel.Config, holderAPIPort uint16, plan clu
 	}
 	const asNode, asPod = "a pod sends as a node or a holder", "the source is another interface's pod"
 	toTunnel := nf.Match{Protocol: nf.Protocols{"udp"}, DstPort: cfg.Port}
-	everyPacket := []nf.Rule{fromPod(fromSet(t, tunnelEndSet, toTunnel), asNode)}
+	ourPorts := []nf.Match{toTunnel}
 	if holderAPIPort != 0 {
-		toHolder := nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: holderAPIPort}
-		everyPacket = append(everyPacket, fromPod(fromSet(t, nodeSet, toHolder), asNode))
+		ourPorts = append(ourPorts, nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: holderAPIPort})
+	}
+	var everyPacket []nf.Rule
+	for _, toPort := range ourPorts {
+		everyPacket = append(everyPacket, fromPod(fromSet(t, tunnelEndSet, toPort), asNode))
+		// The receiver's view may have a node that this one lacks, so packets to a node or a VIP are checked whatever their source.
+		toPort.DstSet = tunnelEndSet
+		everyPacket = append(everyPacket, fromPod(toPort, asNode))
 	}
 	for _, m := range egressIPs {
 		everyPacket = append(everyPacket, fromPod(m, "a pod sends with an egress IP"))
