@@ -223,6 +223,15 @@ func (r *leaksRun) schedule(ctx context.Context, j int, lag time.Duration) error
 // settleAfter waits until each pod has new answers, and judges the run so far. A leak is the better explanation of any failure.
 func (r *leaksRun) settleAfter(ctx context.Context, err error) error {
 	w := r.world
+	// After a boot, unselected pods get answers before their node has rules. Only later answers show that the agent knows them.
+	if err == nil {
+		err = w.await(ctx, wholeWithin, func() (err error) {
+			for _, p := range w.running() {
+				err = errors.Join(err, w.Ready(ctx, p.Role, p.Node))
+			}
+			return err
+		})
+	}
 	if err == nil {
 		since := time.Now()
 		err = w.await(ctx, wholeWithin, func() error {
@@ -231,12 +240,7 @@ func (r *leaksRun) settleAfter(ctx context.Context, err error) error {
 				errs = append(errs, r.answered(p, since))
 			}
 			return firstOf(errs)
-		}, func() error { return r.noneAsked(since) }, func() (err error) {
-			for _, p := range w.running() {
-				err = errors.Join(err, w.Ready(ctx, p.Role, p.Node))
-			}
-			return err
-		})
+		}, func() error { return r.noneAsked(since) })
 	}
 	for _, p := range r.pods {
 		p.known.Store(true)
