@@ -83,7 +83,7 @@ func New(cfg Config) *Detector {
 func (d *Detector) Expect(v View, now time.Time) (readAll bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	before, former := d.view.Plan, d.pods
+	before, former := d.view, d.pods
 	if d.hadNoRules = d.cfg.StartedWithoutRules && !d.view.Live; d.hadNoRules {
 		d.resolvedBy = now.Add(resolveWithin)
 	}
@@ -93,8 +93,8 @@ func (d *Detector) Expect(v View, now time.Time) (readAll bool) {
 			d.newPods[addr] = true
 		}
 	}
-	d.gracePods(before, former, now)
-	d.graceDestinations(before, now)
+	d.gracePods(before.Plan, former, now)
+	d.graceDestinations(before.Plan, now)
 	return d.graceFormerClusterAddrs(before, now)
 }
 

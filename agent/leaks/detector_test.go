@@ -193,7 +193,7 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"another site at a new address", []step{hostname, while(moved), resolved}, afterGrace, silent},
 		{"another site at an address that returns", []step{hostname, while(resolved), while(moved), resolved}, afterGrace, silent},
 		{"another site after a restart", []step{hostname, resolved, withRules, saved}, afterGrace, silent},
-		{"a deleted node's pod after a restart", []step{everything, withRules, otherNode, saved, noOtherNode, toAPod, withoutSNAT}, afterGrace, silent},
+		{"a deleted node's pod after a restart", []step{everything, withRules, otherNode, saved, noOtherNode, toAPod, withoutSNAT}, never, silent},
 		{"the lookup of the DNS server's name", []step{hostname, steered, resolved, lookup, closed}, afterGrace, silent},
 		{"a published port", []step{onABridge, steered, published}, never, silent},
 		{"an unused address of a block", []step{inABlock, func(n *node) { n.conn.Answered = false }}, never, silent},
@@ -209,7 +209,7 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"another port", []step{oldRoute, func(n *node) {
 			n.route.Destinations[0].Ports = []cluster.Port{{Protocol: cluster.TCP, First: 80, Last: 80}}
 		}}, never, silent},
-		{"a deleted node", []step{while(func(n *node) { n.others.Nodes = []cluster.Node{{Name: "n2", Addrs: []netip.Addr{partner.Addr()}}} })}, afterGrace, silent},
+		{"a deleted node", []step{while(func(n *node) { n.others.Nodes = []cluster.Node{{Name: "n2", Addrs: []netip.Addr{partner.Addr()}}} })}, never, silent},
 	} {
 		n := newNode()
 		for _, step := range c.past {

@@ -14,7 +14,7 @@
 //
 //   - A connection to another site at a hostname's address, as on a CDN. A new connection to that address would be steered, so the
 //     older one is reset once. It is reported only if the hostname itself is new.
-//   - A connection to a pod of a deleted node, if a route has 0.0.0.0/0. It gets the grace, in which the Node may return, and is
-//     not reported.
+//   - A connection to a pod of a deleted node, if a route has 0.0.0.0/0. It is spared for an hour, in which the Node may
+//     return, and is not reported.
 //   - A connection of another pod that has the same address in the view. It is spared for as long as both pods claim the address.
 package leaks

@@ -8,11 +8,15 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/internal/cidrs"
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // Grace is how long a connection that is older than its route may go on, so that a request can finish.
 const Grace = 20 * time.Second
+
+// nodeGrace is how long the connections to a deleted Node and its pods may go on. The node may be running, and register again.
+const nodeGrace = time.Hour
 
 // period is a time in which connections may bypass the VIP.
 type period struct {
@@ -155,24 +159,32 @@ func addedTo(before, now []cluster.Destination) (added []cluster.Destination) {
 
 // graceFormerClusterAddrs begins a period for each CIDR that routes match because it has stopped being the cluster's own, such
 // as a deleted node's. It reports whether there is one.
-func (d *Detector) graceFormerClusterAddrs(before cluster.Plan, now time.Time) (found bool) {
+func (d *Detector) graceFormerClusterAddrs(before View, now time.Time) (found bool) {
 	plan := d.view.Plan
-	if slices.Equal(before.Excluded, plan.Excluded) {
+	if slices.Equal(before.Plan.Excluded, plan.Excluded) {
 		return false
 	}
 	var former []netfilter.Target
-	for _, cidr := range before.Excluded {
+	for _, cidr := range before.Plan.Excluded {
 		if _, stays := slices.BinarySearchFunc(plan.Excluded, cidr, netip.Prefix.Compare); !stays {
 			former = append(former, netfilter.Target{CIDR: cidr})
 		}
 	}
 	for _, cidr := range netfilter.Cover(former, plan.Excluded...) {
 		if _, covered := d.grace.ofDestination[cidr]; !covered && d.routes().covers(cidr.Addr()) {
-			d.grace.ofDestination[cidr] = period{end: now.Add(Grace), silent: true}
+			lasts := Grace
+			if isOfANode(before.Nodes, cidr.Addr()) {
+				lasts = nodeGrace
+			}
+			d.grace.ofDestination[cidr] = period{end: now.Add(lasts), silent: true}
 			found = true
 		}
 	}
 	return found
+}
+
+func isOfANode(nodes []cluster.Node, addr netip.Addr) bool {
+	return slices.ContainsFunc(nodes, func(n cluster.Node) bool { return slices.Contains(n.Addrs, addr) || cidrs.Contain(n.PodCIDRs, addr) })
 }
 
 // precedesRules reports whether a route is known to have existed when the node came up without rules: it is older than the boot,
