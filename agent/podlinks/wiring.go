@@ -43,6 +43,10 @@ func (t *tables) wiring(addrs []netip.Addr) Wiring {
 	for port, bridge := range w.BridgeOf {
 		if !hasUplink[bridge] {
 			onlyPods[port] = true
+		}
+	}
+	for bridge := range t.bridges { // also one that waits for its first pod
+		if !hasUplink[bridge] {
 			onlyPods[bridge] = true
 		}
 	}
