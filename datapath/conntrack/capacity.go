@@ -2,6 +2,9 @@ package conntrack
 
 import (
 	"errors"
+	"slices"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
@@ -32,4 +35,15 @@ func (w *Writer) roomFor(n int) int {
 	n = min(n, w.room)
 	w.room -= n
 	return n
+}
+
+// updateWithoutRoom updates the entries that exist. It returns ErrNoRoom only if one is missing: a snapshot of entries that the
+// table has already needs no room.
+func (w *Writer) updateWithoutRoom(entries []Entry) error {
+	refused, err := w.each(entries, (*Entry).update)
+	missing, errs := splitRefusals(entries, refused, unix.ENOENT, "update")
+	if len(missing) > 0 {
+		errs = slices.Insert(errs, 0, ErrNoRoom)
+	}
+	return errors.Join(append(errs, err)...)
 }

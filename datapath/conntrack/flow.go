@@ -229,7 +229,7 @@ func (s Scope) Apply(w *Writer, changes []flows.Change, timeoutOf func(Entry) ti
 		return err
 	}
 	if fit := w.roomFor(len(put)); fit < len(put) { // the table is nearly full: create what fits, and only update the rest
-		return errors.Join(ErrNoRoom, w.Put(put[:fit]), w.Update(put[fit:]))
+		return errors.Join(w.Put(put[:fit]), w.updateWithoutRoom(put[fit:]))
 	}
 	return w.Put(put)
 }

@@ -18,6 +18,9 @@
 // IP. Only agents send TCP resets for a deleted route's connections. Gateways do not, because a gateway whose cached cluster
 // state lags cannot tell a deleted route from a new one that it has not seen yet.
 //
+// A standby's cached cluster state may lag too. If the holder keeps a connection that the standby has ended, the standby asks for
+// a snapshot, and is not in sync until it has the connection or the holder has ended it (disputes.go).
+//
 // # Cost
 //
 // From 400 conntrack events per second, a batch collects the events of 4 ms. From 1,000 new connections per second, it collects

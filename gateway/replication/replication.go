@@ -59,6 +59,9 @@ type Config struct {
 	// OnUnplannedPod is called when a replicated connection belongs to a pod that this gateway's plan (its routes with their
 	// pods) lacks, so that the gateway can add the pod. It must not block.
 	OnUnplannedPod func(pod netip.Addr)
+	// OnDoubtfulEntries is called when this gateway takes over entries that its own view had ended, and that it wrote again
+	// because the last holder kept them. The gateway must judge them once more. It must not block.
+	OnDoubtfulEntries func()
 	// OnAnswered is called when a destination accepts a connection through this gateway. OnReplicated is called with each
 	// connection that this gateway receives as a standby. They must not block.
 	OnAnswered, OnReplicated func(vip netip.Addr, f flows.Flow)
@@ -171,6 +174,10 @@ func (m *Mirror) Run(ctx context.Context) error {
 		return nil
 	})
 	g.Go(func() error {
+		priority.Ordinary(func() { reconcile.Every(ctx, time.Second, func(context.Context) { m.reviewDisputes(time.Now()) }) })
+		return nil
+	})
+	g.Go(func() error {
 		// After a failover, the kernel recreates missing entries from the pods' packets ("pickups"). confirmPickups keeps those
 		// from expiring early.
 		priority.Ordinary(func() { m.confirmPickups(ctx) })
@@ -199,8 +206,7 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 			}
 			continue
 		}
-		// The entry may have a cloud's private address or an address of a block. Both map to their VIP.
-		if p := m.byVIP[m.Blocks.VIP(m.anchors.VIP(ev.Entry.VIP()))]; p != nil {
+		if p := m.replicatorOf(&ev.Entry); p != nil {
 			if c, ok := p.scope.Change(ev); ok { // c is the event in the form that is replicated
 				p.publisher.add(c, ev.ByThisProcess)
 				// Report the connection if its destination has accepted it: the entry has just become established, or was reset
@@ -219,6 +225,12 @@ func (m *Mirror) dispatch(batch []conntrack.Event) {
 	for _, p := range m.replicators {
 		p.publisher.publish(now)
 	}
+}
+
+// replicatorOf returns the replicator of an entry's VIP, or nil. The entry may have a cloud's private address or an address of a
+// block. Both map to their VIP.
+func (m *Mirror) replicatorOf(e *conntrack.Entry) *replicator {
+	return m.byVIP[m.Blocks.VIP(m.anchors.VIP(e.VIP()))]
 }
 
 // address returns the address of a member's stream server.
@@ -240,7 +252,7 @@ func (m *Mirror) WhyNotReady(addr netip.Addr, standby string) string {
 		for _, s := range f.Stats().Standbys {
 			switch {
 			case s.Name != standby:
-			case !s.Complete:
+			case !s.Complete, s.Gap == flows.ClosingGap:
 				return "is catching up with the connections"
 			case s.Lag > maxHandOverLag:
 				return fmt.Sprintf("lags by %v", s.Lag.Round(time.Millisecond))
@@ -325,9 +337,8 @@ func (m *Mirror) Recorder() *recorder.Recorder { return m.audit }
 //
 // The argument now maps each address to its current pod. before and plan are the previous plan and the new one.
 func (m *Mirror) End(deletedPods []netip.Addr, now cluster.Owners, before, plan cluster.Plan) {
-	if m.tombstones.update(deletedPods, now, before, plan) { // true: the new plan may allow a connection that was rejected
-		m.Resync()
-	}
+	m.tombstones.update(deletedPods, now, before, plan)
+	m.reviewDisputes(time.Now()) // the new plan may allow a connection that was refused
 }
 
 // Resync resynchronizes the connections of every VIP by a full copy of the holder's entries. Call it after deleting entries

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/datapath/conntrack"
@@ -35,6 +36,8 @@ type replicator struct {
 
 	publisher publisher     // has the feed while this gateway is the holder
 	reelected chan struct{} // signals that this gateway was elected again, in a newer term
+	following atomic.Bool   // this gateway is a standby
+	disputes  disputes      // the holder's flows that this standby has deleted or refused
 
 	mu            sync.Mutex
 	follower      *stream.Follower // the current stream, while another gateway holds the VIP
@@ -121,6 +124,11 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	p.mirror.audit.SetHolder(p.scope.VIP, r.holder)
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
+	standby := r.holder != p.mirror.Name && !r.excluded
+	p.following.Store(standby)
+	if !standby && p.disputes.reset() {
+		p.mirror.OnDoubtfulEntries()
+	}
 	if r.holder == p.mirror.Name {
 		wait := time.Duration(0)
 		// A new holder must prepare its entries with restoreTimeouts. If it was a standby, that can wait: the entries are already
@@ -309,6 +317,10 @@ func (p *replicator) follow(ctx context.Context, r role) {
 			// the holder's entries. Its argument says whether that took a snapshot.
 			s := &stream.Follower{
 				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, HolderAddr: at, BlockID: p.mirror.Blocks.ID(p.scope.VIP),
+				Gap: p.gap, OnSnapshot: func() {
+					p.disputes.endSnapshot()
+					p.reviewDisputes(time.Now(), nil)
+				},
 				Table: &standbyTable{replicator: p, writer: w}, Have: streamPos, Exact: exactlyAtPos && !p.publisher.hasDiverged(), HadAllFlows: hadAllFlows, OnCaughtUp: func(snapshot bool) {
 					loop.Recovered()
 					p.mirror.Election.MarkSynced(p.scope.VIP)
@@ -437,10 +449,11 @@ func (p *replicator) recordRejection(err error) {
 }
 
 func (p *replicator) replication() status.Replication {
+	gap := p.gap()
 	p.mu.Lock()
 	r := status.Replication{Bytes: p.bytes, Snapshots: p.snapshots, Refused: p.rejectedCount}
 	if p.follower != nil {
-		r.InSync = p.follower.Synced()
+		r.InSync = p.follower.Synced() && gap == flows.NoGap
 		r.Bytes += p.follower.Bytes()
 	}
 	p.mu.Unlock()
@@ -448,7 +461,8 @@ func (p *replicator) replication() status.Replication {
 		b := f.Stats()
 		r.Bytes, r.Snapshots = r.Bytes+b.Bytes, r.Snapshots+b.Snapshots
 		for _, s := range b.Standbys {
-			r.Standbys = append(r.Standbys, status.Standby{Name: s.Name, InSync: s.Complete, LagSeconds: s.Lag.Seconds(), Callbacks: true})
+			inSync := s.Complete && s.Gap <= flows.NoGap
+			r.Standbys = append(r.Standbys, status.Standby{Name: s.Name, InSync: inSync, LagSeconds: s.Lag.Seconds(), Callbacks: true})
 		}
 		slices.SortFunc(r.Standbys, func(a, b status.Standby) int { return strings.Compare(a.Name, b.Name) })
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/datapath/flows"
@@ -24,7 +25,10 @@ type standbyTable struct {
 
 // Flows returns every conntrack entry of the VIP, also those that are not replicated in their present state. The standby
 // compares them with the holder's snapshot, and deletes those that the holder lacks.
-func (t *standbyTable) Flows() ([]flows.Flow, error) { return t.replicator.scope.PossibleFlows() }
+func (t *standbyTable) Flows() ([]flows.Flow, error) {
+	t.replicator.disputes.beginSnapshot(time.Now())
+	return t.replicator.scope.PossibleFlows()
+}
 
 // Live returns only the entries that are replicated flows now.
 func (t *standbyTable) Live() ([]flows.Flow, error) { return t.replicator.scope.Flows() }
@@ -39,8 +43,11 @@ func (t *standbyTable) Apply(changes []flows.Change) error {
 	m.tombstones.renumber(t.replicator.scope.VIP, changes)
 	for i := range changes {
 		if changes[i].Op != flows.Delete && m.tombstones.has(changes[i].Flow) {
+			t.replicator.disputes.add(time.Now(), changes[i].Flow, true)
 			changes[i].Op = flows.Delete
+			continue
 		}
+		t.replicator.disputes.settle(&changes[i])
 		if changes[i].Op != flows.Delete {
 			m.OnReplicated(t.replicator.scope.VIP, changes[i].Flow) // tells package partners that this destination answers
 		}

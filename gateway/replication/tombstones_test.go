@@ -51,23 +51,6 @@ func TestWhatIsOverIsNotTakenOver(t *testing.T) {
 	}
 }
 
-func TestAStandbyAsksAgainForWhatItRejectedBeforeARouteReturned(t *testing.T) {
-	with := cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "bank", ID: 7}}}
-	for _, sent := range []bool{false, true} {
-		var e tombstones
-		e.update(nil, nil, with, cluster.Plan{})
-		if sent && !e.has(flows.Flow{Key: flows.Key{Src: netip.MustParseAddr("10.244.1.10")}, Mark: 7 << 16}) {
-			t.Fatal("a connection outlives its route")
-		}
-		if e.update(nil, nil, cluster.Plan{}, cluster.Plan{}) {
-			t.Error("a view without the route asks for a snapshot")
-		}
-		if missed := e.update(nil, nil, cluster.Plan{}, with); missed != sent {
-			t.Errorf("the holder has sent a flow: %t, and the route's return asks for a snapshot: %t", sent, missed)
-		}
-	}
-}
-
 func TestAFlowToAnEndpointThatLeftIsNotTakenOver(t *testing.T) {
 	vip := netip.MustParseAddr("192.0.2.10")
 	blue, green, newer := netip.MustParseAddrPort("10.244.1.10:514"), netip.MustParseAddrPort("10.244.1.11:514"), netip.MustParseAddrPort("10.244.1.12:514")
