@@ -41,7 +41,7 @@ const (
 	BlockDelivery
 	// Credentials means that the gateway's token has expired or is rejected, so that it learns of no new pod.
 	Credentials
-	// StaleView means that the gateway cannot follow the API server, so that it learns of no new pod.
+	// StaleView means that the gateway cannot follow its source of the cluster state, so that it learns of no new pod.
 	StaleView
 )
 

@@ -7,10 +7,10 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// A gateway that cannot follow the API server has the fault StaleView: it learns of no new pod. A holder with a fault hands its
-// VIP over to a standby without that fault.
+// A gateway that cannot follow its source, the API server or a directory, has the fault StaleView: it learns of no new pod. A
+// holder with a fault hands its VIP over to a standby without that fault.
 //
-// If the API server itself is down, all gateways have the fault, and no VIP should move. But they notice the outage, and its end,
+// If the source itself is down, all gateways have the fault, and no VIP should move. But they notice the outage, and its end,
 // at different times. The holder may notice it 30 s before a standby, or reconnect after it, and the standby would seem healthier
 // meanwhile. So a holder starts to report the fault late, and a standby stops late.
 const (

@@ -164,6 +164,7 @@ func (v *View) deliver(s cluster.Snapshot) bool {
 			s.Problems = append(s.Problems, cluster.Problem{
 				Object: cluster.Object{Name: "source"}, Reason: cluster.Unreadable,
 				Message: "it has no objects at all: using the saved cluster state until it has some",
+				Harm:    cluster.StaleView.OfAll(),
 			})
 		case !s.Incomplete(): // the source has read everything: keep only the saved forms of invalid objects
 			*v.savedRemainder = s.LastValidVersions(*v.savedRemainder)

@@ -110,12 +110,14 @@ func (s *Source) markUnreadable(err error) {
 		s.unreadableAtStart.Store(&cluster.Problem{
 			Object: cluster.Object{Name: s.dir}, File: s.dir, Reason: cluster.Unreadable,
 			Message: fmt.Sprintf("the directory cannot be read (%v): create it, or correct --source", err),
+			Harm:    cluster.StaleView.OfAll(),
 		})
 	}
 	s.log.Error("the directory cannot be read, its last valid content stays in effect", "dir", s.dir, "files", len(s.files), "error", err)
 	top.problem = cluster.Problem{
 		Object: cluster.Object{Name: s.dir}, File: s.dir, Reason: cluster.Unreadable,
 		Message: fmt.Sprintf("the directory cannot be read (%v): restore it; its last valid content (%d files) stays in effect", err, len(s.files)),
+		Harm:    cluster.StaleView.OfAll(),
 	}
 	s.changed = true
 }
@@ -201,6 +203,9 @@ func (s *Source) setFolderError(dir string, f *folder, err error) {
 }
 
 func (s *Source) setProblem(f *folder, p cluster.Problem) {
+	if p != (cluster.Problem{}) && len(f.files)+len(f.folders) > 0 { // its last content stays in effect, and gets out of date
+		p.Harm = cluster.StaleView.OfAll()
+	}
 	if p != f.problem {
 		f.problem, s.changed = p, true
 	}

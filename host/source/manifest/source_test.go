@@ -326,7 +326,7 @@ func TestSourceKeepsEverythingWhenTheFolderVanishes(t *testing.T) {
 			}
 			must(t, c.vanish(dir))
 			poll("the problem", both(all, problem("restore it; its last valid content (21 files) stays in effect")))
-			poll("it stays away", all)
+			poll("it stays away", both(all, func(s cluster.Snapshot) bool { return s.Problems[0].Harm == cluster.StaleView.OfAll() }))
 			fill(t, dir+".new", 19)
 			must(t, os.Rename(dir+".new", dir))
 			poll("the folder is back", all)
