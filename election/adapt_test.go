@@ -10,7 +10,13 @@ import (
 // electAuto starts three members with --timing auto, and returns the holder and the standbys.
 func (w *world) electAuto() (*node, []*node) {
 	w.starts = func(n *node) { n.cfg.LongestLease = autoLongest }
-	holder := w.elect(three...)
+	w.elect(three...)
+	return w.roles()
+}
+
+// roles returns the holder and the standbys.
+func (w *world) roles() (*node, []*node) {
+	holder := w.holders(vip)[0]
 	return holder, slices.DeleteFunc(slices.Clone(w.nodes), func(n *node) bool { return n == holder })
 }
 
@@ -29,11 +35,14 @@ func TestAutoLosesNoLeaseAfterTheFirstPause(t *testing.T) {
 	eachSeed(t, 3, func(w *world) string {
 		w.electAuto()
 		pause := 150*time.Millisecond + w.upTo(1350*time.Millisecond)
-		for i := range 4 {
+		lost := false
+		for i := range 6 {
 			w.rand.Shuffle(3, func(i, j int) { w.nodes[i], w.nodes[j] = w.nodes[j], w.nodes[i] })
-			if !w.survives(pause, w.nodes[w.rand.IntN(3):]...) && i > 0 {
+			survived := w.survives(pause, w.nodes[w.rand.IntN(3):]...)
+			if !survived && lost {
 				return fmt.Sprintf("pause %d of %v cost the lease", i+1, pause)
 			}
+			lost = lost || !survived
 		}
 		return w.broken
 	})
@@ -61,16 +70,49 @@ func TestAutoFailsOverAsFastAsDefaultOnQuietHosts(t *testing.T) {
 	})
 }
 
-func TestAutoForgetsAPause(t *testing.T) {
-	w := newWorld(1, 3, []string{vip}, Profiles[Auto])
-	holder, standbys := w.electAuto()
-	w.survives(time.Second, standbys[0])
-	for _, want := range []string{LeasePauses, LeasePauses, LeaseQuiet} {
-		if got := holder.m.Lease(); got.Reason != want {
-			t.Fatalf("after %v the lease is %+v, want %s", w.now, got, want)
+func TestAutoFailsOverAsFastAfterOneStandbysPause(t *testing.T) {
+	eachSeed(t, 3, func(w *world) string {
+		holder, standbys := w.electAuto()
+		if !w.survives(150*time.Millisecond+w.upTo(2*time.Second), standbys[w.rand.IntN(2)]) {
+			return "the pause cost the lease"
 		}
-		w.survives(pauseMemory, w.nodes...)
+		w.run(autoLongest) // the promises from the time without a spare end
+		holder.kill(true)
+		if w.run(w.timing.Lease * 105 / 100); len(w.holders(vip)) != 1 {
+			return "no successor after a lease"
+		}
+		return w.broken
+	})
+}
+
+func TestAutoKeepsAPauseWhileItRecursAndThenForgetsIt(t *testing.T) {
+	w := newWorld(1, 3, []string{vip}, Profiles[Auto])
+	w.electAuto()
+	expect := func(when, want string) {
+		t.Helper()
+		for _, n := range w.nodes {
+			if got := n.m.Lease(); got.Reason != want {
+				t.Fatalf("%s, the lease of %s is %+v, want %s", when, n.cfg.ID, got, want)
+			}
+		}
 	}
+	w.survives(time.Second, w.nodes...)
+	for _, n := range w.nodes {
+		n.kill(true)
+		n.startWith(three...)
+		w.run(3 * autoLongest)
+	}
+	expect("after a rolling restart", LeasePauses)
+	for range 3 {
+		w.survives(pauseMemory/2, w.nodes...) // too long to count
+		w.run(2 * autoLongest)
+		if !w.survives(time.Second, w.nodes...) {
+			t.Fatalf("after %v, the same pause cost the lease again", w.now)
+		}
+	}
+	w.survives(pauseMemory, w.nodes...)
+	w.run(2 * autoLongest)
+	expect("long after the last pause", LeaseQuiet)
 }
 
 func TestNeverTwoHoldersWithAuto(t *testing.T) {
@@ -86,8 +128,9 @@ func TestNeverTwoHoldersWithAuto(t *testing.T) {
 // A release has no Memory, and waits for one lease.
 func TestARollbackForgetsNoLongPromise(t *testing.T) {
 	eachSeed(t, 3, func(w *world) string {
-		holder, standbys := w.electAuto()
-		w.survives(time.Second, standbys[0])
+		w.electAuto()
+		w.survives(time.Second, w.nodes...)
+		holder, standbys := w.roles()
 		w.split(holder)
 		w.starts = func(n *node) {
 			n.cfg.LongestLease = 0

@@ -57,7 +57,7 @@
 //
 // A member rejects a message with a field that it does not know, so a new field would break a group of mixed releases. That is
 // why faults, a holder's uptime and a digest of its settings travel in fields that have another meaning in other messages. The
-// exception is CBOR key 12, which a member accepts and ignores. It is reserved for further facts that safety does not depend on.
+// exception is CBOR key 12, which has the facts that safety does not depend on (Hints). A member ignores unknown ones.
 //
 // # Spreading
 //

@@ -9,7 +9,7 @@ const datagramRoom = 1240
 // room returns how many bytes a message has for entries and VIPs. It subtracts the names of the voters (seats), and the
 // sender's name twice: that is both in the Message and in the gossip's frame.
 func (m *Machine) room() int {
-	return datagramRoom - 2*len(m.cfg.ID) - sizeOf(m.members.seats, textSize)
+	return datagramRoom - 2*len(m.cfg.ID) - sizeOf(m.members.seats, textSize) - m.hints().size()
 }
 
 // fitting returns how many of the first items fit into room bytes: at least one if there is one, and no more than most.
@@ -47,4 +47,12 @@ func (e Entry) size() int {
 		size += 1 + textSize(e.Successor)
 	}
 	return size
+}
+
+// size returns the most bytes that the hints take in CBOR: their key and header, and two keys with values of up to 64 bits.
+func (h Hints) size() int {
+	if h == (Hints{}) {
+		return 0
+	}
+	return 22
 }

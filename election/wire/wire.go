@@ -1,6 +1,6 @@
 // Package wire encodes and decodes the election's messages in CBOR (RFC 8949). It refuses any message that this version
 // does not understand completely: acting on a part of a vote could lead to two holders. The one exception is the CBOR map key
-// 12, which is reserved for later releases and ignored.
+// 12, in which later releases may add hints.
 package wire
 
 import (
@@ -48,13 +48,16 @@ func Decode(data []byte) (election.Message, error) {
 	}
 	var read struct {
 		election.Message
-		// Hints is reserved for facts that safety does not depend on, and is ignored.
+		// Hints hides the field of the Message, because unknown hints must not fail the decoding.
 		Hints cbor.RawMessage `cbor:"12,keyasint"`
 	}
 	if err := decoding.Unmarshal(data, &read); err != nil {
 		return election.Message{}, fmt.Errorf("decode election message: %w", err)
 	}
 	msg := read.Message
+	if len(read.Hints) > 0 {
+		_ = cbor.Unmarshal(read.Hints, &msg.Hints) // a hint that cannot be read stays zero
+	}
 	if err := check(msg); err != nil {
 		return election.Message{}, fmt.Errorf("decode election message of %q: %w", msg.From, err)
 	}

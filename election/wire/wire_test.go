@@ -164,3 +164,15 @@ func TestTheReservedKeyIsIgnored(t *testing.T) {
 		t.Errorf("the message is %+v, and the error %v", msg, err)
 	}
 }
+
+func TestHintsTravelUnderTheReservedKey(t *testing.T) {
+	sent := election.Message{From: "n1", Incarnation: 1, Replicas: 3, Hints: election.Hints{Pause: time.Second, PauseCountsFor: time.Minute}}
+	var keys map[int]any
+	if err := cbor.Unmarshal(must(Encode(sent)), &keys); err != nil || len(keys) != 5 || keys[12] == nil {
+		t.Fatalf("the message has %v, and the error is %v", keys, err)
+	}
+	keys[12].(map[any]any)[9] = "a later fact"
+	if got, err := Decode(must(cbor.Marshal(keys))); err != nil || got.Hints != sent.Hints {
+		t.Errorf("the hints are %+v, and the error is %v", got.Hints, err)
+	}
+}
