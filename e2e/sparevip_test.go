@@ -252,3 +252,16 @@ func TestARoutersProxyDoesNotStopARoute(t *testing.T) {
 	w.startPrograms()
 	w.areAnnounced()
 }
+
+// The switch suppresses ARP and NDP, as in EVPN. Its cache still names the neighbour, which has given the addresses up.
+func TestASwitchsCacheWithholdsNoVIP(t *testing.T) {
+	w := newSpareWorld(t)
+	w.sh(lab.Switch, "bridge link set dev %s neigh_suppress on", occupant)
+	for _, vip := range w.spares {
+		w.sh(lab.Switch, `ip neigh replace %s lladdr %s dev $(ip -o link show %s | sed 's/.* master //; s/ .*//') nud permanent`,
+			vip, w.macOf(occupant, "eth0"), occupant)
+	}
+	w.payAs(w.spares...)
+	w.startPrograms()
+	w.areAnnounced()
+}

@@ -178,6 +178,8 @@ func (s *duplicateDetector) probe(ctx context.Context, v vip.VIP, occupancy *vip
 	// An occupant is confirmed once it has answered twice. From then on it gets ordinary requests. A probe could do harm: if the
 	// occupant is rebooting and probes for its own address, it would take our probe for a conflict.
 	options := layer2.ProbeOptions{Wait: spareProbeWait, Ordinary: occupancy.Confirmed(), Except: s.env.Election.OtherGateways()}
+	// An announced VIP yields at once: a cache has learnt this host's MAC by now, so another MAC is that of a host.
+	options.Confirm = !last.announce
 	usedByRoute := s.hasRoute(v)
 	var routers []netip.Addr
 	if usedByRoute { // a router's proxy ARP must not stop a route
@@ -257,7 +259,8 @@ func (s *duplicateDetector) describe(status *status.Status) {
 			status.VIP(v.Addr).WhyNotAssigned = "it is probing for another host with the address " + v.Addr.String()
 		case slices.Contains(s.routeVIPs, v.Addr):
 			p.Effect = cluster.Drop
-			p.Message = t.occupant + " has the address, so it is not announced: give its routes another VIP, or remove the address from that host"
+			p.Message = t.occupant + " has the address, so it is not announced: give its routes another VIP, or remove the address from that host " +
+				"and from the ARP cache of a switch that answers for it"
 			status.Problems, status.VIP(v.Addr).Conflict = append(status.Problems, p), p.Message
 		case t.err != nil:
 			p.Reason = cluster.Unreadable

@@ -21,6 +21,46 @@ type ProbeOptions struct {
 	Ordinary bool
 	// Except has the IP addresses of neighbours whose answers are ignored. They are recognized by their MACs.
 	Except []netip.Addr
+	// Confirm counts an answer only if its MAC then answers a unicast request too. A switch that suppresses ARP answers broadcasts
+	// from its cache, which may name a host that has given the address up.
+	Confirm bool
+
+	to net.HardwareAddr // the destination of the requests; nil: all hosts
+}
+
+// request returns the ARP request or neighbour solicitation for an address.
+func (h *Host) request(e InterfaceAddr, o ProbeOptions) message {
+	if e.Addr.Is6() && o.to != nil {
+		if from := h.linkLocal(e); from.IsValid() {
+			return rawFrame(icmpv6{from: from, to: e.Addr, body: ndpBody(solicitation, 0, e.Addr, sourceMAC, e.MAC)}.frame(o.to))
+		}
+	}
+	if e.Addr.Is6() || (!o.Ordinary && o.to == nil) { // the probe of IPv6 is always an ordinary solicitation
+		return neighbourProtocolOf(e.Addr).probe(e)
+	}
+	from := netip.IPv4Unspecified()
+	if o.Ordinary {
+		from = h.addressInSubnet(e)
+	}
+	frame := ARP(Request, e.MAC, from, nil, e.Addr)
+	copy(frame, o.to)
+	return arpFrame(frame)
+}
+
+// rawFrame is an Ethernet frame that bypasses the IP stack.
+type rawFrame []byte
+
+func (f rawFrame) send(h *Host, index int) error { return h.Send(index, f) }
+
+// linkLocal returns this host's link-local IPv6 address on the interface of e, or the zero Addr.
+func (h *Host) linkLocal(e InterfaceAddr) netip.Addr {
+	all, _ := h.addresses() // after an error, the solicitation is multicast
+	for _, a := range all {
+		if a.index == e.Index && a.addr.Is6() && a.addr.IsLinkLocalUnicast() {
+			return a.addr
+		}
+	}
+	return netip.Addr{}
 }
 
 // isMACOf reports whether the kernel has resolved one of the neighbours to the MAC.
