@@ -12,7 +12,7 @@ import (
 // to the pauses that the gateways observe, and the line gives the length and its reason. A fixed lease has no line.
 func printLease(w io.Writer, gateway string, l status.Lease) {
 	why, adapts := map[string]string{
-		election.LeaseQuiet:   "no gateway has paused",
+		election.LeaseQuiet:   "no pause has cost a lease",
 		election.LeasePauses:  fmt.Sprintf("a gateway or the network has paused for %.0f ms", l.PauseSeconds*1000),
 		election.LeaseNoSpare: "too few gateways are up for a failover",
 	}[l.Reason]
