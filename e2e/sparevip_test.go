@@ -147,6 +147,7 @@ func TestASpareVIPYieldsToANeighbourThatBootsLater(t *testing.T) {
 	w.sh(lab.Router, "sysctl -qw net.ipv4.conf.eth0.proxy_arp_pvlan=0")
 	w.handOverSpares()
 	w.areAnnounced()
+	w.ExpectRivals()
 	w.occupy()
 	w.sh(occupant, "ip neigh flush all; ping -c1 -W1 -I %s %s; ping -c1 -W1 -I %s %s; true", w.spares[0], families[0].node(254), w.spares[1], families[1].node(254))
 	w.areWithheld()
@@ -174,6 +175,7 @@ func TestAVIPInUseIsNoSpareVIP(t *testing.T) {
 		w.transfer(c, c, 1000)
 		conns = append(conns, c)
 	}
+	w.ExpectRivals()
 	w.occupy()
 	w.handOverSpares()
 	w.areAnnounced()
@@ -257,9 +259,10 @@ func TestARoutersProxyDoesNotStopARoute(t *testing.T) {
 func TestASwitchsCacheWithholdsNoVIP(t *testing.T) {
 	w := newSpareWorld(t)
 	w.sh(lab.Switch, "bridge link set dev %s neigh_suppress on", occupant)
+	bridge := "$(ip -o link show " + occupant + " | sed 's/.* master //; s/ .*//')"
+	w.sh(lab.Switch, "sysctl -qw net.ipv6.conf.%s.disable_ipv6=0", bridge)
 	for _, vip := range w.spares {
-		w.sh(lab.Switch, `ip neigh replace %s lladdr %s dev $(ip -o link show %s | sed 's/.* master //; s/ .*//') nud permanent`,
-			vip, w.macOf(occupant, "eth0"), occupant)
+		w.sh(lab.Switch, "ip neigh replace %s lladdr %s dev %s nud permanent", vip, w.macOf(occupant, "eth0"), bridge)
 	}
 	w.payAs(w.spares...)
 	w.startPrograms()
