@@ -61,6 +61,8 @@
 //   - A connection has neither an answer nor an error 20 seconds after an edit.
 //   - A connection keeps its VIP for 40 seconds after its pod is no longer selected.
 //   - After the last edit, sources or status differ from those of a new installation with the same routes.
+//   - At the end, a new pod connects at once from a reused address, while the standbys' views are late. A handover then breaks
+//     one of its connections.
 //
 // # Leaks
 //

@@ -1,7 +1,6 @@
 package chaos
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -80,6 +79,9 @@ func runEdits(ctx context.Context, o Options) (err error) {
 	}
 	if err := r.compareWithNewSite(ctx); err != nil {
 		return r.report(&Chore{Name: "the comparison with a new site"}, err)
+	}
+	if err := r.reuseAddress(ctx); err != nil {
+		return r.report(&Chore{Name: "a new pod at a reused address"}, err)
 	}
 	r.say("no connection has hung, and the site is like a new one (seed %d)", o.Seed)
 	return nil
@@ -206,15 +208,7 @@ func (r *editsRun) deliver(dir string) (err error) {
 		files = append(files, filepath.Base(m.Path("Pod", "default", pod.Name)))
 	}
 	for _, file := range files {
-		to, next := filepath.Join(dir, file), dir+".next"
-		want, _ := os.ReadFile(filepath.Join(m.Dir, file)) // a missing file is a deleted route
-		switch has, _ := os.ReadFile(to); {
-		case bytes.Equal(has, want):
-		case want == nil:
-			err = errors.Join(err, os.Remove(to))
-		default:
-			err = errors.Join(err, os.WriteFile(next, want, 0o644), os.Rename(next, to))
-		}
+		err = errors.Join(err, copyManifest(filepath.Join(m.Dir, file), dir))
 	}
 	return err
 }
