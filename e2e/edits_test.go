@@ -241,7 +241,7 @@ func TestConnectionsWithOneSourcePortOutlastTheReturnOfTheirRoute(t *testing.T) 
 
 func TestAStandbyThatSeesARouteReturnLateGetsItsConnections(t *testing.T) {
 	t.Parallel()
-	repeats(t, "./gateway/replication TestAStandbyAsksAgainForWhatItRejectedBeforeARouteReturned")
+	repeats(t, "./gateway/replication TestAStandbyAsksAgainForWhatTheHolderKeeps")
 	w := newWorld(t, lab.Options{Everyday: true})
 	w.must(w.Manifests.WriteRoute("other", poolSpec([]netip.Addr{theVIP}, "")))
 	w.must(w.Annotate(unselected(1), "other"))
