@@ -110,7 +110,7 @@ func (f Filter) each(measure func() tableUsage, see func(*Entry)) error {
 	f.Sources = slices.Compact(slices.SortedFunc(slices.Values(f.Sources), netip.Addr.Compare))
 	dumpMu.Lock()
 	defer dumpMu.Unlock()
-	time.Sleep(dumpRest - time.Since(lastDumpEnded))
+	time.Sleep(dumpRest - max(0, time.Since(lastDumpEnded))) // after a test with a fake clock, that time can be negative
 	defer func() { lastDumpEnded = time.Now() }()
 	for _, w := range measure().walks(f) {
 		if err := w.run(func(e *Entry) {
