@@ -75,12 +75,11 @@ type besideCilium struct {
 	*world
 	zone    *lab.Zone
 	learned byte // names so far
-	touched int  // calls of touchView
 }
 
-func newBesideCilium(t *testing.T, mode lab.CiliumMode, env ...string) *besideCilium {
+func newBesideCilium(t *testing.T, mode lab.CiliumMode) *besideCilium {
 	w := prepareFor(t, lab.Options{
-		Cilium: mode, Nodes: 2, GatewayNodes: []int{1}, Everyday: true, Env: append(env, "SALLYPORT_NAMES_SERVER=10.244.2.53"),
+		Cilium: mode, Nodes: 2, GatewayNodes: []int{1}, Everyday: true, Env: []string{"SALLYPORT_NAMES_SERVER=10.244.2.53"},
 		AgentArgs: wideRanges,
 	}, families)
 	c := &besideCilium{world: w, zone: lab.NewZone()}

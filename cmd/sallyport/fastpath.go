@@ -12,6 +12,6 @@ import (
 func fastPathFlag(f *pflag.FlagSet, mode *fastpath.Mode, usage string) {
 	*mode = fastpath.Auto
 	f.Var(mode, "fast-path",
-		usage+". auto: if the kernel supports it (Linux 6.6, CAP_BPF) and no other software counts or filters their packets; true: also if conntrack accounting is on; false: off")
+		usage+". auto: if the kernel supports it (Linux 6.6, CAP_BPF) and no other software counts or filters their packets; true: also report a kernel without support; false: off")
 	f.Lookup("fast-path").NoOptDefVal = string(fastpath.On)
 }

@@ -13,8 +13,7 @@ import (
 // Mode is the value of --fast-path, which lets established connections bypass netfilter by means of BPF programs.
 type Mode string
 
-// The modes. Auto is like On, with two exceptions. It leaves the fast path off beside Cilium. And if the kernel lacks
-// support, Auto does not report that as a problem.
+// The modes. Auto is like On, but does not report a kernel without support as a problem.
 const (
 	Auto Mode = "auto"
 	On   Mode = "true"
@@ -40,10 +39,10 @@ func (m *Mode) String() string { return string(*m) }
 // Type returns "bool", because the flag accepts everything that a boolean flag does.
 func (m *Mode) Type() string { return "bool" }
 
-// CheckHost returns why this host must not use the fast path in this mode, or nil if it may.
-func (m Mode) CheckHost() error {
-	if _, err := netlink.LinkByName(tunnel.CiliumHost); err == nil && m == Auto {
-		return errors.New("beside Cilium it is experimental, and needs --fast-path=true")
+// CheckHost returns why this host must not use the fast path, or nil if it may.
+func (Mode) CheckHost() error {
+	if _, err := netlink.LinkByName(tunnel.CiliumHost); err == nil {
+		return errors.New("it would bypass Cilium, which has to see every packet of a pod")
 	}
 	return nil
 }

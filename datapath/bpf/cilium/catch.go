@@ -46,23 +46,21 @@ type Catcher struct {
 	secondPort uint16 // see New
 	log        *slog.Logger
 
-	mu                       sync.Mutex
-	kernel                   *catchObjects  // nil before the first Apply
-	hooks                    tc.Hooks       // attaches programs to devices
-	tables                   *tables        // a copy of the BPF maps' contents; nil: they must be read again
-	caught                   *steer.Caught  // the packets to redirect, as of the last Apply
-	owners                   cluster.Owners // the pod that has each address
-	host                     devices        // the node's devices and addresses, as last listed
-	ownPrograms, ciliumLinks bpf.Known      // see makeKnown
-	devicesSynced            bool           // the last sync of the devices has succeeded
+	mu            sync.Mutex
+	kernel        *catchObjects  // nil before the first Apply
+	hooks         tc.Hooks       // attaches programs to devices
+	tables        *tables        // a copy of the BPF maps' contents; nil: they must be read again
+	caught        *steer.Caught  // the packets to redirect, as of the last Apply
+	owners        cluster.Owners // the pod that has each address
+	host          devices        // the node's devices and addresses, as last listed
+	devicesSynced bool           // the last sync of the devices has succeeded
 }
 
 // New returns a Catcher, and starts nothing. bpfDir is a directory of a BPF file system. Pods must not reach the tunnel's UDP
 // port, so their packets to it always go to netfilter. secondPort gets the same treatment. It is the port of the VXLAN network
 // for routed and cloud VIPs.
 func New(bpfDir string, t tunnel.Config, secondPort uint16, log *slog.Logger) *Catcher {
-	return &Catcher{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, secondPort: secondPort, log: log,
-		ownPrograms: bpf.Known{}, ciliumLinks: bpf.Known{}}
+	return &Catcher{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, secondPort: secondPort, log: log}
 }
 
 // Load loads the programs, unless it has done so before. It attaches nothing.
@@ -196,9 +194,6 @@ func (c *Catcher) syncKernel(relist bool) (err error) {
 	}
 	if err := c.write(); err != nil {
 		return err
-	}
-	if err := c.makeKnown(); err != nil { // costs only speed
-		c.log.Debug("cannot tell the fast path about the node's BPF programs", "error", err)
 	}
 	if err := errors.Join(c.host.sites.Attach(c.hooks), c.hooks.Prune(c.host.sites)); err != nil {
 		return bpf.Explain(err, oldestKernel, tc.BuildOptions)

@@ -1,5 +1,5 @@
-// Package cilium is a stand-in for Cilium's data path, written from a reading of Cilium's source. Unlike Cilium, it drops
-// a pod's packet whose route lookup ends at a local address.
+// Package cilium is a stand-in for Cilium's data path, written from a reading of Cilium's source. It has never been
+// compared with Cilium itself.
 //
 // It has BPF host routing, BPF masquerading, an overlay, ClusterIP Services, policies with connection tracking, the
 // identity mark, the redirect to an L7 proxy, and Cilium's choice of devices and of the masquerade address. It has no

@@ -3,57 +3,26 @@ package tcx
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
-
-	"github.com/sallyport/sallyport/datapath/bpf"
 )
 
 // attachment is a program at a hook of an interface.
 type attachment struct {
 	link.Link
-	options  link.TCXOptions
-	precedes position
+	options link.TCXOptions
 }
 
-// position reports whether a program must run before another that is attached at its hook. nil puts a program last.
-type position func(other link.AttachedProgram) bool
-
-var (
-	// beforeCilium is last, except for Cilium's programs, which end the chain. Cilium attaches at the tail, and the programs that
-	// catch packets attach at the head, so this order also holds after either has attached again.
-	beforeCilium position = bpf.OfCilium.Has
-	// afterCatching is first, except for the programs that catch packets, which would take the head back.
-	afterCatching position = func(other link.AttachedProgram) bool { return !bpf.Catching.Has(other) }
-)
-
-// attach attaches a program to the interface with the index.
-func attach(p *ebpf.Program, at ebpf.AttachType, index int, precedes position) (*attachment, error) {
-	options := link.TCXOptions{Interface: index, Program: p, Attach: at}
-	for {
-		if precedes != nil {
-			there, err := bpf.Attached(index, at)
-			if err != nil {
-				return nil, fmt.Errorf("list the BPF programs of interface %d: %w", index, err)
-			}
-			options.ExpectedRevision = there.Revision
-			options.Anchor = nil
-			if i := slices.IndexFunc(there.Programs, precedes); i >= 0 {
-				options.Anchor = link.BeforeProgramByID(there.Programs[i].ID)
-			}
-		}
-		l, err := link.AttachTCX(options)
-		if errors.Is(err, unix.ESTALE) { // the hook's programs have changed since they were listed
-			continue
-		}
-		if err != nil {
-			return nil, fmt.Errorf("attach a BPF program to interface %d: %w", index, err)
-		}
-		return &attachment{l, options, precedes}, nil
+// attach attaches a program to the interface with the index. anchor is its position among the hook's programs; nil means last.
+func attach(p *ebpf.Program, at ebpf.AttachType, index int, anchor link.Anchor) (*attachment, error) {
+	options := link.TCXOptions{Interface: index, Program: p, Attach: at, Anchor: anchor}
+	l, err := link.AttachTCX(options)
+	if err != nil {
+		return nil, fmt.Errorf("attach a BPF program to interface %d: %w", index, err)
 	}
+	return &attachment{l, options}, nil
 }
 
 // restoreAll attaches the programs again that other software has detached. The kernel sends no event for that.
@@ -65,7 +34,7 @@ func restoreAll(attachments ...*attachment) error {
 			errs = append(errs, err)
 			continue
 		}
-		again, err := attach(a.options.Program, a.options.Attach, a.options.Interface, a.precedes)
+		again, err := attach(a.options.Program, a.options.Attach, a.options.Interface, a.options.Anchor)
 		if err == nil {
 			err = a.Close()
 			a.Link = again.Link

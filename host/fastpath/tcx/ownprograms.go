@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"slices"
 
 	"github.com/cilium/ebpf"
@@ -13,18 +14,49 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf"
 )
 
-// ownPrograms are the programs of this process. Other processes of the host know them until close is called.
-type ownPrograms bpf.Known
-
-func (o ownPrograms) register(programs ...*ebpf.Program) error {
-	return bpf.Known(o).AddPrograms(bpf.FastPath, programs...)
+// socketOf returns the abstract socket that marks a BPF program as Sallyport's. The agent and the gateway of a host attach
+// programs to the same interfaces, and must tell each other's from those of other software. Asking the kernel for a program's
+// name needs CAP_SYS_ADMIN. So each process binds a socket named after each program's ID, in the host's network namespace. The
+// socket lives as long as the process.
+func socketOf(id ebpf.ProgramID) *net.UnixAddr {
+	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprintf("@sallyport/bpf/%d", id)}
 }
 
-func (o ownPrograms) close() error { return bpf.Known(o).Keep(nil) }
+// ownPrograms are the programs of this process, each with the socket that marks it until close is called.
+type ownPrograms map[ebpf.ProgramID]*net.UnixConn
 
-// isForeign reports whether the fast path knows nothing of a program.
-func (o ownPrograms) isForeign(p link.AttachedProgram) bool {
-	return o[uint32(p.ID)] == nil && !bpf.FastPath.Has(p) && !bpf.Catching.Has(p) && !bpf.OfCilium.Has(p)
+func (o ownPrograms) register(programs ...*ebpf.Program) error {
+	for _, p := range programs {
+		info, err := p.Info()
+		if err != nil {
+			return fmt.Errorf("read a BPF program: %w", err)
+		}
+		id, _ := info.ID()
+		if o[id], err = net.ListenUnixgram("unixgram", socketOf(id)); err != nil {
+			delete(o, id)
+			return fmt.Errorf("name a socket after a BPF program: %w", err)
+		}
+	}
+	return nil
+}
+
+func (o ownPrograms) isSallyport(id ebpf.ProgramID) bool {
+	if o[id] != nil {
+		return true
+	}
+	c, err := net.DialUnix("unixgram", nil, socketOf(id))
+	if err == nil {
+		_ = c.Close()
+	}
+	return err == nil
+}
+
+func (o ownPrograms) close() error {
+	var errs []error
+	for _, c := range o {
+		errs = append(errs, c.Close())
+	}
+	return errors.Join(errs...)
 }
 
 // directions are the two tcx hooks of an interface.
@@ -42,7 +74,7 @@ func (o ownPrograms) hasForeign(index int) (bool, error) {
 		if err != nil {
 			return false, explain(fmt.Errorf("list the BPF programs of interface %d: %w", index, err))
 		}
-		if slices.ContainsFunc(attached.Programs, o.isForeign) {
+		if slices.ContainsFunc(attached.Programs, func(p link.AttachedProgram) bool { return !o.isSallyport(p.ID) }) {
 			return true, nil
 		}
 	}
