@@ -98,6 +98,12 @@ func steered(n *node) {
 	n.Judge(nil, n.isLocal, n.now.Add(Grace))
 }
 
+// justSelected searches a second before the next search, so that the pod's grace period still runs then.
+func justSelected(n *node) {
+	n.search()
+	n.now = n.now.Add(time.Second - Grace)
+}
+
 func connected(n *node)  { n.search(n.conn) }
 func withRules(n *node)  { n.StartedWithoutRules = false }
 func saved(n *node)      { n.Saved = n.snapshot() }
@@ -191,6 +197,7 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"a host inside a block", []step{inABlock, steered}, never, "inside a block"},
 
 		{"another site at a new address", []step{hostname, while(moved), resolved}, afterGrace, silent},
+		{"another site in the pod's grace", []step{hostname, moved, justSelected, resolved}, afterGrace, silent},
 		{"another site at an address that returns", []step{hostname, while(resolved), while(moved), resolved}, afterGrace, silent},
 		{"another site after a restart", []step{hostname, resolved, withRules, saved}, afterGrace, silent},
 		{"a deleted node's pod after a restart", []step{everything, withRules, otherNode, saved, noOtherNode, toAPod, withoutSNAT}, never, silent},

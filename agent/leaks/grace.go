@@ -31,16 +31,13 @@ type periods struct {
 	ofDestination map[netip.Prefix]period
 }
 
-// of returns the latest end of the periods that cover a connection, or the zero period. It is silent if all of them are.
+// of returns the last period that covers a connection, or the zero period. The last one belongs to the change that has made a
+// route match the connection. Of two that end together, a silent one counts.
 func (p periods) of(c Connection) period {
-	found, covered := p.ofPod[c.Pod]
+	found := p.ofPod[c.Pod]
 	for cidr, next := range p.ofDestination {
-		if cidr.Contains(c.To.Addr()) {
-			found.silent = next.silent && (found.silent || !covered)
-			covered = true
-			if next.end.After(found.end) {
-				found.end = next.end
-			}
+		if cidr.Contains(c.To.Addr()) && (next.end.After(found.end) || (next.end.Equal(found.end) && next.silent)) {
+			found = next
 		}
 	}
 	return found
@@ -127,7 +124,9 @@ func (d *Detector) graceDestinations(before cluster.Plan, now time.Time) {
 			continue // its pods have a period of their own, or need none
 		}
 		for _, added := range slices.Concat(addedTo(former.Destinations, route.Destinations), addedTo(former.InPool, route.InPool)) {
-			hadAddrs := added.Host != "" && slices.ContainsFunc(former.Destinations, func(f cluster.Destination) bool { return f.Host == added.Host })
+			hadAddrs := added.Host != "" && slices.ContainsFunc(former.Destinations, func(f cluster.Destination) bool {
+				return f.Host == added.Host && f.CIDR.Addr().Is4() == added.CIDR.Addr().Is4()
+			})
 			// A node that has started without rules gets the hostnames' first addresses a little later than the routes.
 			if added.Host != "" && !hadAddrs && now.Before(d.resolvedBy) && d.precedesRules(route) {
 				continue

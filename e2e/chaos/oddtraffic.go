@@ -73,7 +73,6 @@ func (r *healthyRun) shareAddress(ctx context.Context) error {
 		}
 	}
 	return r.world.await(ctx, backWithin, reaches(lab.PartnerAddr), func() error {
-		time.Sleep(6 * time.Second) // an agent takes the addresses of the first five seconds for the hostname's first ones
 		return errors.Join(r.keepBusy(uploader, lab.PublicAddr), r.leaveWaiting(path{uploader, lab.PartnerHost, lab.PublicAddr, r.ownAddr(workerNode)}))
 	}, reaches(lab.PublicAddr))
 }
