@@ -70,6 +70,11 @@ func (r *Gateway) describeRotation(s *status.Status, _ cluster.Plan) {
 	if state == nil {
 		return
 	}
+	if doubt := gossip.KeyFileDoubt(r.cfg.KeyFile); doubt != "" {
+		s.Notes = append(s.Notes, cluster.Problem{
+			Object: cluster.KindGateway.Named(r.cfg.NodeName), Field: "--gossip-key-file", Reason: cluster.Misconfigured, Message: doubt,
+		})
+	}
 	var differing []string
 	for name, other := range r.othersKeys() {
 		if !slices.Equal(other.Keys, state.inFile) {
