@@ -59,6 +59,15 @@ func (e Evicted) Next(before, after map[netip.Addr]Cache, hosts []string, now ti
 	return next
 }
 
+// With adds addresses that DNS has returned for a name at the given time. The next call of Next drops those that a cache has.
+func (e Evicted) With(name string, addrs []netip.Addr, answered time.Time) Evicted {
+	e = slices.Clip(e)
+	for _, addr := range addrs {
+		e = append(e, Eviction{name, addr, answered.Add(keptFor)})
+	}
+	return e
+}
+
 // Addresses returns the addresses of each name.
 func (e Evicted) Addresses() map[string][]netip.Addr {
 	all := map[string][]netip.Addr{}

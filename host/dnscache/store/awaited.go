@@ -57,7 +57,12 @@ func (s *Store) endWaits(vip netip.Addr, ofHolder dnscache.Cache) (changed bool)
 	}
 	before := len(s.awaited) + len(s.own)
 	maps.DeleteFunc(s.awaited, func(host string, _ bool) bool { return sent(host) })
-	maps.DeleteFunc(s.own, func(host string, _ ownResult) bool { return sent(host) })
+	for host, result := range s.own {
+		if sent(host) {
+			s.evicted = s.evicted.With(host, result.Addrs, result.Answered) // a pod may have cached one that the holder lacks
+			delete(s.own, host)
+		}
+	}
 	return len(s.awaited)+len(s.own) < before
 }
 

@@ -99,5 +99,8 @@ func TestAHoldersResultReplacesTheAgentsOwn(t *testing.T) {
 		if got := rules(s, host); got != "[203.0.113.6] []" || resolver.lookups.Load() != 1 {
 			t.Errorf("%s after %d lookups", got, resolver.lookups.Load())
 		}
+		if got := fmt.Sprint(s.Missing().Evicted); got != "map[api.partner.example:[203.0.113.5]]" {
+			t.Errorf("a pod may have cached the address that only the agent has found, but the node rejects %s", got)
+		}
 	})
 }
