@@ -2,6 +2,7 @@ package leaks
 
 import (
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,7 +45,9 @@ type Detector struct {
 	hadNoRules bool
 	resolvedBy time.Time
 	grace      periods
-	// rulesSpareTooMuch is true if a period has been deleted since the last call of Spared.
+	sites      otherSites
+	expected   bool // Expect has been called
+	// rulesSpareTooMuch is true if a period or another site has ended since the last call of Spared.
 	rulesSpareTooMuch bool
 
 	verdicts map[uint64]verdict // earlier searches' verdicts, by Connection.ID
@@ -64,6 +67,7 @@ func New(cfg Config) *Detector {
 	d := &Detector{
 		cfg: cfg, savedRoutes: map[string]bool{}, newPods: map[netip.Addr]bool{}, verdicts: map[uint64]verdict{}, reports: map[podID]*Report{},
 		grace: periods{ofPod: map[netip.Addr]period{}, ofDestination: map[netip.Prefix]period{}},
+		sites: otherSites{newAddrs: map[netip.Addr]bool{}, gained: map[netip.Addr]bool{}, older: map[netip.Addr]map[uint64]bool{}},
 	}
 	for _, r := range cfg.Saved.Routes {
 		d.savedRoutes[r.Name] = true
@@ -95,7 +99,12 @@ func (d *Detector) Expect(v View, now time.Time) (readAll bool) {
 	}
 	d.gracePods(before.Plan, former, now)
 	d.graceDestinations(before.Plan, now)
-	return d.graceFormerClusterAddrs(before, now)
+	readAll = d.graceFormerClusterAddrs(before, now)
+	if !d.expected {
+		before.Plan = cluster.Plan{} // a new agent does not know which connections are older than their hostnames
+	}
+	d.expected, d.sites.inKernel = true, time.Time{}
+	return d.noteGainedHostnames(before.Plan) || readAll
 }
 
 func (d *Detector) setView(v View) {
@@ -113,20 +122,24 @@ func (d *Detector) setView(v View) {
 }
 
 // SetApplied records whether the rules of the expected view are in the kernel.
-func (d *Detector) SetApplied(applied bool) {
+func (d *Detector) SetApplied(applied bool, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.applied = applied
+	d.applied, d.sites.inKernel = applied, now
 }
 
 // Inherit gives a grace period to the suspects that a restarted agent finds beside its predecessor's rules. Their previous
-// period may not have been over.
-func (d *Detector) Inherit(suspects []Connection, now time.Time) {
+// period may not have been over. otherSites is the steer.Grace.OtherSites of those rules.
+func (d *Detector) Inherit(suspects []Connection, otherSites []netip.Addr, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, c := range suspects {
 		if dest, _, matched := d.routes().lookUp(c); matched && !d.newPods[c.Pod] && d.grace.of(c).end.IsZero() {
 			to := c.To.Addr()
+			if dest.Host != "" && c.Protocol == cluster.TCP && slices.Contains(otherSites, to) {
+				d.verdicts[c.ID] = verdict{cause: toOtherSite, to: to, last: now}
+				continue
+			}
 			d.grace.ofDestination[netip.PrefixFrom(to, to.BitLen())] = period{end: now.Add(Grace), silent: dest.Host != ""}
 		}
 	}
@@ -139,9 +152,10 @@ func (d *Detector) Selected() []netip.Addr {
 	return d.view.Plan.PodAddrs()
 }
 
-// GraceIsOver reports whether a grace period has ended. A search must then run, and the rules must be applied after it.
+// GraceIsOver reports whether a grace period has ended, or a hostname has changed. A search must then run, and the rules must be
+// applied after it.
 func (d *Detector) GraceIsOver(now time.Time) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.rulesSpareTooMuch || d.grace.anyOver(now)
+	return d.rulesSpareTooMuch || d.sites.awaitSearch() || d.grace.anyOver(now)
 }

@@ -68,9 +68,12 @@ func (n *node) search(conns ...Connection) bool {
 	plan, _ := cluster.Build(n.snapshot(), nil)
 	n.Expect(View{Snapshot: n.snapshot(), Plan: plan, Networks: n.networks, Live: true}, n.now)
 	if isFirst && !n.StartedWithoutRules {
-		n.Inherit(conns, n.now)
+		n.Inherit(conns, n.spared.OtherSites, n.now)
 	}
-	n.SetApplied(!n.unapplied)
+	n.SetApplied(!n.unapplied, n.now)
+	for _, c := range conns {
+		n.Saw(c)
+	}
 	n.spared = n.Spared()
 	return slices.Contains(slices.Collect(maps.Values(n.Judge(conns, n.isLocal, n.now))), true)
 }
@@ -102,6 +105,12 @@ func steered(n *node) {
 func justSelected(n *node) {
 	n.search()
 	n.now = n.now.Add(time.Second - Grace)
+}
+
+func restarted(n *node) {
+	withRules(n)
+	saved(n)
+	n.Detector = nil
 }
 
 func connected(n *node)  { n.search(n.conn) }
@@ -196,10 +205,13 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"a route to a ClusterIP", []step{byService, func(n *node) { n.route.Destinations = to("10.96.0.7/32") }}, afterGrace, ended},
 		{"a host inside a block", []step{inABlock, steered}, never, "inside a block"},
 
-		{"another site at a new address", []step{hostname, while(moved), resolved}, afterGrace, silent},
-		{"another site in the pod's grace", []step{hostname, moved, justSelected, resolved}, afterGrace, silent},
-		{"another site at an address that returns", []step{hostname, while(resolved), while(moved), resolved}, afterGrace, silent},
-		{"another site after a restart", []step{hostname, resolved, withRules, saved}, afterGrace, silent},
+		{"another site at a new address", []step{hostname, while(moved), resolved}, never, silent},
+		{"another site in the pod's grace", []step{hostname, moved, justSelected, resolved}, never, silent},
+		{"a connection that is older than the hostname", []step{hostname, moved, connected, resolved}, afterGrace, silent},
+		{"another site that becomes a partner", []step{hostname, while(moved), resolved, connected, everything}, afterGrace, silent},
+		{"another site at an address that returns", []step{hostname, while(resolved), while(moved), resolved}, never, silent},
+		{"another site after a restart", []step{hostname, while(moved), resolved, connected, connected, restarted}, never, silent},
+		{"a hostname's address after a restart", []step{hostname, resolved, withRules, saved}, afterGrace, silent},
 		{"a deleted node's pod after a restart", []step{everything, withRules, otherNode, saved, noOtherNode, toAPod, withoutSNAT}, never, silent},
 		{"the lookup of the DNS server's name", []step{hostname, steered, resolved, lookup, closed}, afterGrace, silent},
 		{"a published port", []step{onABridge, steered, published}, never, silent},
@@ -248,8 +260,8 @@ func TestTheRulesSpareAConnectionUntilASearchHasSeenItsGraceEnd(t *testing.T) {
 		past step
 		want string
 	}{
-		"a new route":       {while(unselected), "{[10.244.1.10] []}"},
-		"a new destination": {while(elsewhere), "{[] [203.0.113.0/24]}"},
+		"a new route":       {while(unselected), "{[10.244.1.10] [] []}"},
+		"a new destination": {while(elsewhere), "{[] [203.0.113.0/24] []}"},
 	} {
 		n := newNode()
 		oldRoute(n)

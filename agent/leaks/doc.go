@@ -12,8 +12,8 @@
 //
 // # What else looks like a leak
 //
-//   - A connection to another site at a hostname's address, as on a CDN. A new connection to that address would be steered, so the
-//     older one is reset once. It is reported only if the hostname itself is new.
+//   - A connection to another site at a hostname's address, as on a CDN. It is spared, unless it is older than the pod's
+//     route to the hostname.
 //   - A connection to a pod of a deleted node, if a route has 0.0.0.0/0. It is spared for an hour, in which the Node may
 //     return, and is not reported.
 //   - A connection of another pod that has the same address in the view. It is spared for as long as both pods claim the address.

@@ -68,7 +68,10 @@ func (d *Detector) Spared() steer.Grace {
 			pods = append(pods, pod.Addr)
 		}
 	}
-	return steer.Grace{Pods: cluster.SortedAddrs(pods), Destinations: slices.SortedFunc(maps.Keys(d.grace.ofDestination), netip.Prefix.Compare)}
+	return steer.Grace{
+		Pods: cluster.SortedAddrs(pods), OtherSites: d.otherSiteAddrs(),
+		Destinations: slices.SortedFunc(maps.Keys(d.grace.ofDestination), netip.Prefix.Compare),
+	}
 }
 
 // gracePods begins a period for each pod that has gained a route, unless the route has applied since the pod's start. former has
@@ -132,6 +135,9 @@ func (d *Detector) graceDestinations(before cluster.Plan, now time.Time) {
 				continue
 			}
 			d.grace.ofDestination[added.CIDR.Masked()] = period{end: now.Add(Grace), silent: hadAddrs}
+			if hadAddrs && !slices.ContainsFunc(former.Destinations, func(f cluster.Destination) bool { return f.CIDR == added.CIDR }) {
+				d.sites.newAddrs[added.CIDR.Addr()] = true
+			}
 		}
 	}
 }

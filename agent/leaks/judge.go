@@ -34,6 +34,7 @@ type cause int
 const (
 	harmless      cause = iota // it never went to a partner
 	predatesRoute              // it was found in a grace period, or the route does not fail closed
+	toOtherSite                // it goes to another site at a hostname's address: see othersites.go
 	beganInGap                 // it began while the route applied, so the rules have missed it
 	ipvs                       // it goes through an IPVS Service
 	clusterIP                  // the route lists a Service's address, but routes match only after DNAT has replaced it
@@ -43,6 +44,7 @@ const (
 // verdict is what a connection got when a search first found it. Later searches keep it.
 type verdict struct {
 	cause      cause
+	to         netip.Addr // only for toOtherSite
 	grace      period
 	last       time.Time // when a search last found the connection
 	failedOpen bool      // its route did at that time
@@ -69,7 +71,7 @@ func (d *Detector) Suspects() func(Connection) bool {
 func (d *Detector) Judge(suspects []Connection, isLocal func(netip.Addr) bool, began time.Time) map[uint64]bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	end := map[uint64]bool{}
+	end, sparedSites := map[uint64]bool{}, d.otherSiteAddrs()
 	for _, c := range suspects {
 		dest, byService, matched := d.routes().lookUp(c)
 		if !matched {
@@ -79,6 +81,10 @@ func (d *Detector) Judge(suspects []Connection, isLocal func(netip.Addr) bool, b
 		v, known := d.verdicts[c.ID]
 		if !known {
 			v = d.firstVerdict(c, route, byService, isLocal, began)
+		}
+		// The pod or its route has changed since, and may now have this site as a partner.
+		if grace := d.grace.of(c); v.cause == toOtherSite && !grace.end.IsZero() && !grace.silent {
+			v = verdict{cause: predatesRoute, grace: period{end: grace.end, silent: true}}
 		}
 		if v.failedOpen && !route.FailOpen {
 			v.grace = d.grace.of(c)
@@ -96,8 +102,9 @@ func (d *Detector) Judge(suspects []Connection, isLocal func(netip.Addr) bool, b
 		d.verdicts[c.ID] = v
 	}
 	clear(d.newPods)
-	d.rulesSpareTooMuch = d.grace.deleteOver(began) || d.rulesSpareTooMuch
+	d.sites.searched(began)
 	maps.DeleteFunc(d.verdicts, func(_ uint64, v verdict) bool { return began.Sub(v.last) > verdictLasts })
+	d.rulesSpareTooMuch = d.grace.deleteOver(began) || d.rulesSpareTooMuch || !slices.Equal(sparedSites, d.otherSiteAddrs())
 	maps.DeleteFunc(d.reports, func(_ podID, r *Report) bool { return began.After(r.expires) })
 	return end
 }
@@ -124,6 +131,8 @@ func (d *Detector) firstVerdict(c Connection, route *cluster.PlannedRoute, bySer
 	// IPVS makes a Service's address a local one, and forwards without netfilter's DNAT.
 	case isLocal(c.Dialled.Addr()) && !c.DNATed:
 		return verdict{cause: ipvs}
+	case grace.silent && d.sites.has(c):
+		return verdict{cause: toOtherSite, to: to}
 	case !grace.end.IsZero():
 		return verdict{cause: predatesRoute, grace: grace}
 	// No period covers a listed Service's endpoint, or a connection that a route which fails open has let pass.
@@ -144,7 +153,7 @@ func (d *Detector) onlyBlockExcludes(addr netip.Addr) bool {
 // isReported reports whether the connection counts as a leak that the operator is told of.
 func (d *Detector) isReported(c Connection, v verdict) bool {
 	switch {
-	case v.cause == harmless || v.grace.silent || !c.Source.IsValid():
+	case v.cause == harmless || v.cause == toOtherSite || v.grace.silent || !c.Source.IsValid():
 		return false
 	// The entry may be of the address's previous pod. That pod's sockets have closed, so an open TCP entry must be the new pod's.
 	// Other protocols do not show a close.

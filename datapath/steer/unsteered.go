@@ -23,7 +23,12 @@ const Bypassed = "bypassed"
 type Grace struct {
 	Pods         []netip.Addr // sorted
 	Destinations []netip.Prefix
+	// OtherSites are addresses of hostnames to which pods have older TCP connections for other sites, as on a CDN. They are sorted.
+	OtherSites []netip.Addr
 }
+
+// OtherSiteSet names the set of Grace.OtherSites.
+const OtherSiteSet = "other-sites"
 
 const (
 	graceName      = "grace"     // the set of Grace.Pods, the classifier of Grace.Destinations, and the chain with their rules
@@ -52,6 +57,10 @@ func (b *builder) addJudge(t *nf.Table, routeLookup nf.Classify) {
 	t.Sets = append(t.Sets, nf.Set{Name: graceName, Addrs: ofFamily(b.IPv6, b.Grace.Pods)})
 	t.Classifiers = append(t.Classifiers, destinations)
 	grace := []nf.Rule{{Match: nf.Match{OriginalSrcSet: graceName}, Action: nf.Accept{}, Why: "the pod has just gained a route"}}
+	if sites := ofFamily(b.IPv6, b.Grace.OtherSites); len(sites) > 0 {
+		t.Sets = append(t.Sets, nf.Set{Name: OtherSiteSet, Addrs: sites})
+		grace = append(grace, nf.Rule{Match: nf.Match{DstSet: OtherSiteSet, Protocol: b.tcp}, Action: nf.Accept{}})
+	}
 	if len(destinations.DefaultTargets) > 0 {
 		grace = append(grace, nf.Rule{Action: nf.Classify{By: graceName, To: map[uint32]string{cluster.Matched: sparedChain}}})
 	}

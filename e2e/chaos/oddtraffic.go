@@ -73,6 +73,7 @@ func (r *healthyRun) shareAddress(ctx context.Context) error {
 		}
 	}
 	return r.world.await(ctx, backWithin, reaches(lab.PartnerAddr), func() error {
+		time.Sleep(3 * time.Second) // an agent takes a second to note the connections that are older than a hostname
 		return errors.Join(r.keepBusy(uploader, lab.PublicAddr), r.leaveWaiting(path{uploader, lab.PartnerHost, lab.PublicAddr, r.ownAddr(workerNode)}))
 	}, reaches(lab.PublicAddr))
 }

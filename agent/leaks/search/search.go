@@ -5,6 +5,7 @@ package search
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -23,6 +24,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
@@ -105,13 +107,22 @@ func (l *Searcher) readBeforeRules() {
 		l.log.Warn("cannot search for connections that bypass the VIP", "error", err)
 	}
 	if l.keptRules {
-		l.Inherit(connectionsOf(found), time.Now())
+		l.Inherit(connectionsOf(found), sparedSites(), time.Now())
 	}
+}
+
+// sparedSites returns the steer.Grace.OtherSites of the rules that are in the kernel.
+func sparedSites() (addrs []netip.Addr) {
+	for _, v6 := range []bool{false, true} {
+		set, _ := nft.Remembered(steer.TableName, v6, steer.OtherSiteSet) // rules without such sites lack the set
+		addrs = slices.AppendSeq(addrs, maps.Keys(set))
+	}
+	return addrs
 }
 
 // SetApplied records whether the rules are in the kernel. If they are not, no sweep may follow, so the next search dumps.
 func (l *Searcher) SetApplied(applied bool) {
-	if l.Detector.SetApplied(applied); !applied {
+	if l.Detector.SetApplied(applied, time.Now()); !applied {
 		l.suspects.mustDumpAll.Store(true)
 	}
 }
@@ -185,7 +196,11 @@ func (l *Searcher) pastNetfilter() ([]cilium.Bypassing, error) {
 		return nil, nil
 	}
 	isSuspect := l.Suspects()
-	return l.catch.Bypassing(func(b cilium.Bypassing) bool { return isSuspect(connectionPastNetfilter(b)) })
+	return l.catch.Bypassing(func(b cilium.Bypassing) bool {
+		c := connectionPastNetfilter(b)
+		l.Saw(c)
+		return isSuspect(c)
+	})
 }
 
 // connectionPastNetfilter converts a connection that has no conntrack entry. Its ID is its opening time in nanoseconds, counted

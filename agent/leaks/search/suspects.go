@@ -129,7 +129,9 @@ func (s *suspects) read(sweepScope sweep.Scope) (present, gone []conntrack.Entry
 		if e.Zone != 0 {
 			return false
 		}
-		s.observe(e)
+		if s.observe(e); s.markOf(e) == 0 {
+			s.detector.Saw(connectionOf(e))
+		}
 		keepIfSuspect(e)
 		return sweepScope.Stale != nil && sweepScope.Stale(e)
 	}
