@@ -118,6 +118,7 @@ func TestTheAcceptanceTestTellsBrokenNetworksFromAHealthyOne(t *testing.T) {
 	})
 	t.Run("a frozen ARP entry", func(t *testing.T) {
 		w, a := startAcceptance(t)
+		(&relayWorld{world: w, sides: families[:1]}).moveTo(1) // the entry must name the node that step 3 cuts off
 		w.sh(lab.Router, "ip neighbour change %s dev eth0 nud permanent", theVIP)
 		failsOnly(t, a)
 		if err := a.CutOff("n1", "n4", func() { w.must(w.CutOutside(1)) }); !strings.Contains(fmt.Sprint(err), "FAIL: new connections got no reply in the last") {

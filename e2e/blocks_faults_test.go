@@ -61,7 +61,7 @@ func TestBlockAvoidsAGatewayWithoutIt(t *testing.T) {
 	inAreaBlocks(t)
 	w := startBlocks(t, lab.Options{GatewayArgs: []string{"--timing", "cloud"}}, 40)
 	w.must(w.Manifests.WriteRoute("payments", payments))
-	w.seenEventually(selected(1), partner, theVIP)
+	w.seenEventually(selected(1), partner, theVIP, w.lastOfBlock(theVIP))
 	plain, err := w.StartListening(selected(1), partner)
 	w.must(err)
 	w.connectTenants()
