@@ -60,6 +60,7 @@ func (l *Lab) AddPod(spec PodSpec) (*Pod, error) {
 	if err := l.wirePod(node, pod); err != nil {
 		return nil, errors.Join(fmt.Errorf("add pod %s: %w", spec.Name, err), l.RemovePod(spec.Name))
 	}
+	l.Manifests.selection.notePod(pod.Manifest()) // its manifest may never list the address
 	if !spec.Unlisted {
 		if err := l.Manifests.WritePod(pod.Manifest()); err != nil {
 			return nil, err
