@@ -168,13 +168,13 @@ func TestOnlyARunWithoutProgressIsStuck(t *testing.T) {
 				var watch sync.WaitGroup
 				watch.Go(func() {
 					began := time.Now()
-					Every(ctx, time.Second, func(context.Context) {
+					for wait := time.Second / 2; Pause(ctx, wait); wait = time.Second { // no check falls on the limit itself
 						want := c.stuck && time.Since(began) > StuckAfter
 						if err := l.Stuck(); (err != nil) != want && ctx.Err() == nil && time.Since(began) < time.Hour {
 							t.Errorf("after %v: %v, want stuck: %t", time.Since(began), err, want)
 							cancel()
 						}
-					})
+					}
 				})
 				_ = l.RunNow(ctx)
 				watch.Wait()
