@@ -105,6 +105,15 @@ func neverCaught(plan cluster.Plan, holds []cluster.Hold) map[netip.Prefix]bool 
 		}
 	}
 	for _, h := range holds {
+		// A deleted route's partner can lie in a CIDR that the plan excludes whole.
+		if !h.IfMasqueraded && h.Kind != cluster.HoldRouteless && !slices.Equal(h.To.Except, plan.Excluded) {
+			maps.DeleteFunc(never, func(cidr netip.Prefix, _ bool) bool {
+				_, excepted := slices.BinarySearchFunc(h.To.Except, cidr, netip.Prefix.Compare)
+				return !excepted
+			})
+		}
+	}
+	for _, h := range holds {
 		for i := 0; h.IfMasqueraded && i < len(h.To.Except); i++ {
 			never[h.To.Except[i]] = true
 		}
