@@ -47,7 +47,7 @@ func newTables() (found []record, err error) {
 	before, beforeErr := nft.Generation()
 	tables, readErr := readTables(s)
 	after, afterErr := nft.Generation()
-	if before != after {
+	if before != after || errors.Is(readErr, unix.ENOENT) { // a table that ends with its process leaves the generation as it is
 		return nil, nil
 	}
 	if err := errors.Join(beforeErr, readErr, afterErr); err != nil {
