@@ -209,9 +209,20 @@ func TestASpareVIPStaysWithANeighbourThatAnswersOnlyProbes(t *testing.T) {
 	w.says(lab.Gateway, w.holderOf(w.spares[0]), w.spares[0].String(), "remove it from the list")
 }
 
+func TestASpareVIPStaysWithANeighbourThatIgnoresUnicastARP(t *testing.T) {
+	w := newSpareWorld(t)
+	w.occupy()
+	w.nft(occupant, "table arp picky { chain in { type filter hook input priority 0; arp operation request meta pkttype host drop; }; }")
+	w.startPrograms()
+	w.says(lab.Gateway, w.holderOf(w.spares[0]), w.spares[0].String(), "remove it from the list")
+}
+
 func TestARouteLeavesANeighbourItsAddress(t *testing.T) {
 	w := newSpareWorld(t)
 	w.occupy()
+	// MetalLB has the address on no interface, and so hears only the solicitations to its multicast group.
+	w.nft(occupant, fmt.Sprintf("table ip6 picky { chain in { type filter hook input priority 0; "+
+		"ip6 saddr fe80::/10 ip6 daddr %s icmpv6 type nd-neighbor-solicit drop; }; }", w.spares[1]))
 	claims := w.countFrames("arp saddr ip %s; ip6 saddr %s;", w.spares[0], w.spares[1])
 	w.payAs(w.spares...)
 	w.startPrograms()

@@ -178,9 +178,10 @@ func (s *duplicateDetector) probe(ctx context.Context, v vip.VIP, occupancy *vip
 	// An occupant is confirmed once it has answered twice. From then on it gets ordinary requests. A probe could do harm: if the
 	// occupant is rebooting and probes for its own address, it would take our probe for a conflict.
 	options := layer2.ProbeOptions{Wait: spareProbeWait, Ordinary: occupancy.Confirmed(), Except: s.env.Election.OtherGateways()}
-	// An announced VIP yields at once: a cache has learnt this host's MAC by now, so another MAC is that of a host.
-	options.Confirm = !last.announce
 	usedByRoute := s.hasRoute(v)
+	// Some hosts ignore unicast requests, so only a route's VIP needs a confirmation: withholding a spare one costs nothing. An
+	// announced VIP needs none either: a cache has learnt this host's MAC by now, so another MAC is that of a host.
+	options.Confirm = usedByRoute && !last.announce
 	var routers []netip.Addr
 	if usedByRoute { // a router's proxy ARP must not stop a route
 		routers, _ = s.env.Host.Routers() // after an error, a router's answer counts as an occupant's

@@ -32,7 +32,9 @@ type ProbeOptions struct {
 func (h *Host) request(e InterfaceAddr, o ProbeOptions) message {
 	if e.Addr.Is6() && o.to != nil {
 		if from := h.linkLocal(e); from.IsValid() {
-			return rawFrame(icmpv6{from: from, to: e.Addr, body: ndpBody(solicitation, 0, e.Addr, sourceMAC, e.MAC)}.frame(o.to))
+			// Only the frame is unicast. A program such as MetalLB answers for an address that no interface has.
+			body := ndpBody(solicitation, 0, e.Addr, sourceMAC, e.MAC)
+			return rawFrame(icmpv6{from: from, to: solicitedNode(e.Addr), body: body}.frame(o.to))
 		}
 	}
 	if e.Addr.Is6() || (!o.Ordinary && o.to == nil) { // the probe of IPv6 is always an ordinary solicitation
