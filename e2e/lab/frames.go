@@ -61,18 +61,21 @@ func readFrames(f *os.File, each func(at time.Time, frame []byte)) {
 	}
 	frame := make([]byte, 65535)
 	control := make([]byte, 64)
+	var last time.Time
 	next := func(fd uintptr) (more bool) {
 		n, controlLen, _, _, err := unix.Recvmsg(int(fd), frame, control, 0)
 		if err == nil {
-			each(arrival(control[:controlLen]), frame[:n])
+			last = arrival(control[:controlLen])
+			each(last, frame[:n])
 		}
 		return !errors.Is(err, unix.EAGAIN) // any other error says that the interface went down, and it may come up again
 	}
 	for err == nil {
 		err = raw.Read(next)
 	}
+	stopped := time.Now()
 	_ = raw.Control(func(fd uintptr) {
-		for more := true; more; {
+		for more := true; more && !last.After(stopped); { // on a busy machine, the socket may never get empty
 			more = next(fd)
 		}
 	})
