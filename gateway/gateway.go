@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/gateway/agents"
+	"github.com/sallyport/sallyport/gateway/alive"
 	"github.com/sallyport/sallyport/gateway/allowlistserver"
 	"github.com/sallyport/sallyport/gateway/arp"
 	"github.com/sallyport/sallyport/gateway/blocks"
@@ -83,7 +84,7 @@ type Gateway struct {
 	// that an older result cannot replace a newer one.
 	assessLoop     *reconcile.Loop
 	assessMu       sync.Mutex
-	staleViewFault staleView // decides when an outage of the API server counts as a fault
+	staleViewFault staleView // decides when an outage of the source counts as a fault
 	// outageSearch finds the routes whose traffic cannot pass at all. It runs only if there is a Config.Reporter, the component
 	// that writes the status of the Kubernetes objects.
 	outageSearch *reconcile.Loop
@@ -149,6 +150,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	}
 	r.cfg = cfg
 	a := &applier{Gateway: r, familyHasRules: map[bool]bool{}, dnatPods: map[netip.Addr]map[netip.Addr]netip.Addr{}}
+	a.alive = alive.New(cfg.SNAT, log)
 	r.loop = reconcile.New("gateway", log, a.reconcile)
 	r.loop.RateLimited = true
 	// The nftables rules list the other gateways (snat.Config.Relays), so a new gateway needs an apply at once. A gateway that

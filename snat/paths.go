@@ -109,7 +109,7 @@ func (b *builder) chooseSource() nf.Chain {
 	}
 	byConnMark := nf.GotoByConnMark{Mask: b.noMark.Mask, To: b.toSNAT}
 	return nf.Chain{Name: "source", Hook: nf.PostroutingNAT, Early: true, Rules: slices.Concat(
-		b.callbackRules.keepSource,
+		b.demandProofOfLife(), b.callbackRules.keepSource,
 		b.withVIPs(
 			nf.Rule{Match: nf.Match{Zone: b.cfg.Zone, NotOut: b.device}, Action: byConnMark},
 			nf.Rule{Match: nf.Match{In: b.device, NotOut: b.device}, Action: byConnMark, Why: "the host has chosen another zone"},
