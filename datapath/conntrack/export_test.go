@@ -1,6 +1,7 @@
 package conntrack
 
 import (
+	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -79,3 +80,10 @@ func UpdateAsAnother(e Entry) error {
 
 // Sparse is how many events are read singly before they gather.
 const Sparse = sparseEvents
+
+// DelayEndsForever makes the ends of connections wait for an urgent event, until the test ends.
+func DelayEndsForever(t *testing.T) {
+	before := maxEndDelay
+	t.Cleanup(func() { maxEndDelay = before })
+	maxEndDelay = time.Hour
+}

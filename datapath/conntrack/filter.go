@@ -45,20 +45,42 @@ const (
 	extNested    = 16
 )
 
+// Loads of an event's nlmsg_type and nlmsg_pid. The latter is 0 unless a process has requested the change.
+var (
+	loadType = bpf.LoadAbsolute{Off: 4, Size: 2}
+	loadPort = bpf.LoadAbsolute{Off: 12, Size: 4}
+)
+
+// deletedType is what loadType yields for a deletion. BPF loads are big-endian.
+var deletedType = uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, deleteEntry)))
+
+// start sets A to the offset of an event's first attribute.
+var start = bpf.LoadConstant{Dst: bpf.RegA, Val: unix.NLMSG_HDRLEN + nfgenmsgLen}
+
+func isNot(value uint32, skip uint8) bpf.Instruction {
+	return bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: value, SkipTrue: skip}
+}
+
+func findAttribute(kind uint32, by bpf.Extension) []bpf.Instruction {
+	return []bpf.Instruction{bpf.LoadConstant{Dst: bpf.RegX, Val: kind}, bpf.LoadExtension{Num: by}}
+}
+
+// loadTCPStateOrAccept puts the TCP state into A. It accepts an event without one: that is not TCP, or not caused by a change of
+// state.
+func loadTCPStateOrAccept() []bpf.Instruction {
+	orAccept := []bpf.Instruction{isNot(0, 1), bpf.RetConstant{Val: math.MaxUint32}}
+	return slices.Concat([]bpf.Instruction{start},
+		findAttribute(ctaProtoInfo, extAttribute), orAccept,
+		findAttribute(ctaProtoInfoTCP, extNested), orAccept,
+		findAttribute(ctaTCPState, extNested), orAccept,
+		[]bpf.Instruction{bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 1}})
+}
+
 // filter returns the socket filter that the kernel runs on each event. It first drops the events of other zones. For Changes, it
 // then checks who caused the event, and the TCP state.
 func filter(zone uint16, what Interest) []bpf.Instruction {
-	const attributes = unix.NLMSG_HDRLEN + nfgenmsgLen
 	accept, drop := bpf.RetConstant{Val: math.MaxUint32}, bpf.RetConstant{}
-	isNot := func(value uint32, skip uint8) bpf.Instruction {
-		return bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: value, SkipTrue: skip}
-	}
-	find := func(kind uint32, by bpf.Extension) []bpf.Instruction {
-		return []bpf.Instruction{bpf.LoadConstant{Dst: bpf.RegX, Val: kind}, bpf.LoadExtension{Num: by}}
-	}
-	start := bpf.LoadConstant{Dst: bpf.RegA, Val: attributes}
-
-	program := slices.Concat([]bpf.Instruction{start}, find(ctaZone, extAttribute), []bpf.Instruction{
+	program := slices.Concat([]bpf.Instruction{start}, findAttribute(ctaZone, extAttribute), []bpf.Instruction{
 		isNot(0, 1), bpf.Jump{Skip: 2}, // zone 0 has no attribute, and A is 0 then
 		bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(zone), SkipTrue: 1}, drop,
@@ -66,23 +88,14 @@ func filter(zone uint16, what Interest) []bpf.Instruction {
 	if what != Changes {
 		return append(program, accept)
 	}
-	deleted := uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, deleteEntry))) // BPF loads are big-endian
-	// This loads nlmsg_type, for a comparison with deleted.
-	loadType := bpf.LoadAbsolute{Off: 4, Size: 2}
 	// Of the changes that this process requested, only deletions are accepted. Its updates, such as a new timeout, are not
 	// replicated. If this process did not request the change, ifOwn skips the 3 instructions after it.
 	program = slices.Concat(program, ifOwn(3), []bpf.Instruction{
-		loadType, bpf.JumpIf{Cond: bpf.JumpEqual, Val: deleted, SkipTrue: 1}, drop,
+		loadType, bpf.JumpIf{Cond: bpf.JumpEqual, Val: deletedType, SkipTrue: 1}, drop,
 	})
-	// An event without a TCP state is accepted: it is not TCP, or not caused by a change of state.
-	program = slices.Concat(program, []bpf.Instruction{start},
-		find(ctaProtoInfo, extAttribute), []bpf.Instruction{isNot(0, 1), accept},
-		find(ctaProtoInfoTCP, extNested), []bpf.Instruction{isNot(0, 1), accept},
-		find(ctaTCPState, extNested), []bpf.Instruction{isNot(0, 1), accept})
-	return append(program,
+	return append(append(program, loadTCPStateOrAccept()...),
 		// Put the TCP state into X. Unless the event is a deletion, jump to the updates below.
-		bpf.TAX{}, bpf.LoadIndirect{Off: unix.NLA_HDRLEN, Size: 1}, bpf.TAX{},
-		loadType, isNot(deleted, 4),
+		bpf.TAX{}, loadType, isNot(deletedType, 4),
 		// The rest matches Scope.Change. Accept the deletion of a replicated connection that has not closed,
 		bpf.TXA{},
 		bpf.JumpIf{Cond: bpf.JumpLessThan, Val: uint32(TCPEstablished), SkipTrue: 1},

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -172,4 +173,33 @@ func TestWhatIsPickedUpIsTold(t *testing.T) {
 	if slices.Contains(events, "new 3") {
 		t.Errorf("births are subscribed to: %q", events)
 	}
+}
+
+func TestOnlyTheEndsOfConnectionsWait(t *testing.T) {
+	conntrack.DelayEndsForever(t)
+	l := newTakeover(t)
+	e := l.listen(conntrack.Changes)
+	hears := func(when string, kind conntrack.EventKind, state uint8) {
+		t.Helper()
+		t.Log("waiting for the event", when)
+		if ev := await.From(t, e.heard); ev.Kind != kind || (kind == conntrack.Updated && ev.Entry.TCPState != state) {
+			t.Fatalf("%s: heard %+v", when, ev)
+		}
+	}
+	pod, _ := l.connect(podA, 0)
+	hears("of the first connection", conntrack.Updated, conntrack.TCPEstablished)
+	second, _ := l.connect(podA, 0)
+	hears("of a new connection", conntrack.Updated, conntrack.TCPEstablished)
+	e.since(t) // the listener has finished its read
+	pod.Close()
+	l.reaches(pod, 5)
+	select {
+	case ev := <-e.heard:
+		t.Fatalf("the end of a connection has woken the listener: %+v", ev)
+	case <-time.After(50 * time.Millisecond):
+	}
+	entry := l.entry(l.a, second)
+	l.do(l.a, func() error { return conntrack.Delete(entry) })
+	hears("of the earlier FIN", conntrack.Updated, 4)
+	hears("of a requested deletion", conntrack.Destroyed, 0)
 }

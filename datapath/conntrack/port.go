@@ -48,7 +48,7 @@ func ifOwn(skip uint8) []bpf.Instruction {
 		return binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, port))
 	}
 	return []bpf.Instruction{
-		bpf.LoadAbsolute{Off: 12, Size: 4}, // nlmsg_pid
+		loadPort,
 		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: ^asLoaded(portsPerProcess - 1)},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: asLoaded(firstPort), SkipTrue: skip},
 	}

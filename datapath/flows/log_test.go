@@ -1,6 +1,7 @@
 package flows_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -202,16 +203,16 @@ func TestWhatWasShortIsNotTold(t *testing.T) {
 }
 
 // The holder sends such a batch from the goroutine that reads the kernel's events, which must never wait for a standby.
-func TestOnlyASmallBatchWithNothingInFlightIsAlone(t *testing.T) {
+func TestABatchFitsOnlyWithThoseInFlight(t *testing.T) {
 	l := flows.NewLog(1, 1<<20, 0)
 	c := l.AddStandby()
 	c.BeginSnapshot()
 	end := c.EndSnapshot(0)
 	expect := func(want bool, maxBytes int, when string) flows.Batch {
 		t.Helper()
-		b, alone := c.NextIfAlone(maxBytes)
-		if alone != want {
-			t.Fatalf("%s, alone is %t", when, alone)
+		b, fits := c.NextIfFits(maxBytes)
+		if fits != want {
+			t.Fatalf("%s, fits is %t", when, fits)
 		}
 		return b
 	}
@@ -224,7 +225,23 @@ func TestOnlyASmallBatchWithNothingInFlightIsAlone(t *testing.T) {
 	expect(false, 1024, "once it is sent")
 	l.Add(0, put(2))
 	l.Seal()
-	expect(false, 1024, "with a batch in flight")
-	c.Ack(first.Seq)
-	expect(true, 1024, "after the acknowledgement")
+	expect(false, len(first.Frame), "with a batch in flight")
+	second := expect(true, 2*len(first.Frame), "with room for both")
+	l.Add(0, put(3))
+	l.Seal()
+	c.Ack(second.Seq)
+	expect(true, len(first.Frame), "after the acknowledgement")
+}
+
+func TestMergedBatchesHaveOneChangeForEachFlow(t *testing.T) {
+	ended := func(c flows.Change) flows.Change { return flows.Change{Op: flows.Delete, Flow: c.Flow} }
+	var m flows.Merger
+	var outdated []flows.Flow
+	for _, batch := range [][]flows.Change{{put(1), ended(put(2))}, {ended(put(1)), put(2), put(3)}} {
+		m.Add(batch, func(f flows.Flow) { outdated = append(outdated, f) })
+	}
+	want := []flows.Change{ended(put(1)), {Op: flows.Replace, Flow: put(2).Flow}, put(3)}
+	if got := m.Take(); !slices.Equal(got, want) || m.Len() != 0 || !slices.Equal(outdated, []flows.Flow{put(1).Flow}) {
+		t.Errorf("got %v and the outdated flows %v, want %v and the first flow", got, outdated, want)
+	}
 }

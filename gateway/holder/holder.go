@@ -31,6 +31,8 @@ type Mirror interface {
 	WhyNotReady(vip netip.Addr, standby string) string
 	// Finish waits until a standby has every connection of the VIP.
 	Finish(ctx context.Context, vip netip.Addr, standby string) error
+	// Hurry makes this standby apply the changes that it has let gather. It never blocks.
+	Hurry(vip netip.Addr)
 }
 
 // Config of an Owner. The fields that gateway.Config has too are explained there.
@@ -137,7 +139,7 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 		eligibility: o.watch.changes, steps: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
 		id: cfg.Name, electors: electors, runHealthChecks: cfg.RunHealthChecks, nonVoters: map[string]time.Time{},
 		history: election.NewHistory(names, periodsKept, o.started),
-		records: map[string]*election.Record{}, metrics: cfg.Metrics,
+		records: map[string]*election.Record{}, metrics: cfg.Metrics, mirror: cfg.Mirror,
 	}
 	o.leaseApplier.giveUp = o.electionLoop.giveUpFunc(o.watch.setIneligibleFor)
 	for _, name := range names {

@@ -16,6 +16,8 @@ import (
 // inSync is a Mirror whose standbys have all connections.
 type inSync struct{ Mirror }
 
+func (inSync) Hurry(netip.Addr) {}
+
 func (inSync) WhyNotReady(netip.Addr, string) string { return "" }
 
 func TestAHolderRetreatsOnlyFromAFaultThatItFindsAgain(t *testing.T) {

@@ -24,9 +24,12 @@
 // # Cost
 //
 // From 400 conntrack events per second, a batch collects the events of 4 ms. From 1,000 new connections per second, it collects
-// those of 45 ms. The longer interval more than halves the cost of short connections on all gateways. A batch that has only
-// ends of connections waits up to 25 ms for another kind of change to join it. If the holder dies meanwhile, the only harm is
-// that the standbys keep those entries until they expire.
+// those of 45 ms. The longer interval more than halves the cost of short connections on all gateways. The end of a
+// connection waits up to 250 ms for a new connection to share a batch with. If the holder dies meanwhile, the only harm is that
+// the standbys keep those entries until they expire.
+//
+// A batch is safe once it is in the standby's socket. So a standby reads only every 250 ms, merges the batches, and answers once.
+// It reads at once if the holder's heartbeat is overdue, in a handover, and when its stream ends.
 //
 // A conntrack dump delays packets by milliseconds, so replication does not dump the table while a VIP moves.
 //

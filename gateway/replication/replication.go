@@ -244,7 +244,7 @@ func (m *Mirror) address(name string) (netip.AddrPort, error) {
 }
 
 // maxHandOverLag is how far a standby may lag at the start of a handover. The VIP's packets are queued while it catches up.
-const maxHandOverLag = 100 * time.Millisecond
+const maxHandOverLag = flows.ReadEvery + 100*time.Millisecond
 
 // WhyNotReady returns why a standby cannot take over a VIP's connections, or "" if it can.
 func (m *Mirror) WhyNotReady(addr netip.Addr, standby string) string {
@@ -274,6 +274,13 @@ func (m *Mirror) Finish(ctx context.Context, addr netip.Addr, standby string) er
 		return err
 	}
 	return feed.Await(ctx, standby)
+}
+
+// Hurry makes this standby write the VIP's latest connections to its kernel now, because it may soon take over. It never blocks.
+func (m *Mirror) Hurry(addr netip.Addr) {
+	if follower := m.byVIP[addr].reader.Load(); follower != nil {
+		follower.Hurry()
+	}
 }
 
 // flush returns once every event that the kernel has sent so far is dispatched.

@@ -34,10 +34,11 @@ type replicator struct {
 	scope  conntrack.Scope // the VIP, and which conntrack entries belong to it
 	log    *slog.Logger
 
-	publisher publisher     // has the feed while this gateway is the holder
-	reelected chan struct{} // signals that this gateway was elected again, in a newer term
-	following atomic.Bool   // this gateway is a standby
-	disputes  disputes      // the holder's flows that this standby has deleted or refused
+	publisher publisher                       // has the feed while this gateway is the holder
+	reelected chan struct{}                   // signals that this gateway was elected again, in a newer term
+	following atomic.Bool                     // this gateway is a standby
+	reader    atomic.Pointer[stream.Follower] // follower, for callers that must not wait for mu
+	disputes  disputes                        // the holder's flows that this standby has deleted or refused
 
 	mu            sync.Mutex
 	follower      *stream.Follower // the current stream, while another gateway holds the VIP
@@ -317,7 +318,8 @@ func (p *replicator) follow(ctx context.Context, r role) {
 			// the holder's entries. Its argument says whether that took a snapshot.
 			s := &stream.Follower{
 				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, HolderAddr: at, BlockID: p.mirror.Blocks.ID(p.scope.VIP),
-				Gap: p.gap, OnSnapshot: func() {
+				OnOutdated: func(f flows.Flow) { p.mirror.OnReplicated(p.scope.VIP, f) },
+				Gap:        p.gap, OnSnapshot: func() {
 					p.disputes.endSnapshot()
 					p.reviewDisputes(time.Now(), nil)
 				},
@@ -357,6 +359,7 @@ func (p *replicator) setStream(s *stream.Follower, interrupt func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.follower, p.interrupt = s, interrupt
+	p.reader.Store(s)
 }
 
 // resync forces a snapshot: a holder sends one to each standby, and a standby restarts its stream.
