@@ -29,14 +29,24 @@ const (
 // countDelay returns how long the next count may be put off. v is the result of the last count, and cost its CPU time.
 // newConnections is an upper bound of the connections that have begun since. The delay is 0 in these cases:
 //
-//   - The gateway rejects or rate-limits the new connections of a namespace or pod (v.restrictions).
+//   - The gateway rejects the new connections of a namespace or pod (v.restrictions).
+//   - It rate-limits them, and a connection has begun. A rate limit affects nobody while none does.
 //   - A namespace may have reached its fair share of connections (v.shareRoom), or a pod its limit (v.limitRoom).
 //   - The gateway is no longer quiet.
 func (v countResult) countDelay(cost time.Duration, newConnections int) time.Duration {
-	if len(v.restrictions) > 0 || newConnections >= min(v.shareRoom, v.limitRoom, maxQuietConnections) {
+	room := min(v.shareRoom, v.limitRoom, maxQuietConnections)
+	if len(v.restrictions) > 0 {
+		room = 0
+	}
+	if v.rejects() || (newConnections > 0 && newConnections >= room) {
 		return 0
 	}
 	return min(quietCPUFactor*cost, maxCountDelay)
+}
+
+// rejects reports whether a restriction rejects all new connections, as one with PerSecond 0 does.
+func (v countResult) rejects() bool {
+	return slices.ContainsFunc(v.restrictions, func(r snat.Restriction) bool { return r.PerSecond == 0 })
 }
 
 // routePackets returns the sum of the routes' nftables packet counters. They count the first packet of each connection, so their

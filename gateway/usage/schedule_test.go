@@ -20,6 +20,8 @@ func TestOnlyACalmCensusRestsLonger(t *testing.T) {
 		"ports may get crowded":  {roomy, time.Second, 5000, 0},
 		"a share may be reached": {countResult{shareRoom: 100, limitRoom: 1e6}, time.Second, 100, 0},
 		"a limit may be reached": {countResult{shareRoom: 1e6, limitRoom: 100}, time.Second, 100, 0},
+		"a rate limit is idle":   {countResult{restrictions: []snat.Restriction{{PerSecond: 10}}}, time.Second, 0, time.Minute},
+		"a rate limit is in use": {countResult{shareRoom: 1e6, limitRoom: 1e6, restrictions: []snat.Restriction{{PerSecond: 10}}}, time.Second, 1, 0},
 		"a restriction may end":  {countResult{shareRoom: 1e6, limitRoom: 1e6, restrictions: make([]snat.Restriction, 1)}, time.Second, 0, 0},
 	} {
 		if got := c.countDelay(c.cost, c.begun); got != c.want {

@@ -130,9 +130,8 @@ func (t *tenants) countIsDue(cost, sinceCount time.Duration, grown int) bool {
 	if grown >= t.last.shareRoom {
 		return sinceCount >= cost
 	}
-	// A restriction with PerSecond 0 rejects all new connections, so it is reviewed often, to be lifted soon.
-	rejects := slices.ContainsFunc(t.last.restrictions, func(r snat.Restriction) bool { return r.PerSecond == 0 })
-	review := rejects || (t.tenantsChanged && t.limitsApply)
+	// A restriction that rejects is reviewed often, to be lifted soon.
+	review := t.last.rejects() || (t.tenantsChanged && t.limitsApply)
 	// After the usual pause, count if growth could go unseen, if a pod may have reached its limit, or if a review is due.
 	return sinceCount >= restFactor*cost && (t.last.hidesGrowth || grown >= t.last.limitRoom || (review && sinceCount >= reviewEvery))
 }

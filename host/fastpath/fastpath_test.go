@@ -34,6 +34,7 @@ func (c counting) Counts(counter int) (out, in tcx.Count, err error) {
 	}
 	return out, in, nil
 }
+func (c counting) Crowded() bool                     { return false }
 func (c counting) Flows() (int, error)               { return 7, nil }
 func (c counting) SlowPackets() (uint64, error)      { return c.packets, nil }
 func (c counting) SlowInterfaces() map[string]string { return map[string]string{"eth0": "of others"} }

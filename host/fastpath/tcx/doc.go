@@ -16,7 +16,7 @@
 //
 // A packet renews the lease only at the end of the slow path, when it has passed the filters. One kind of filter comes later
 // still: a BPF program that is attached after Sallyport's on a pod's interface. The kernel sends no event for such a program, so
-// the agent looks for one every 0.4 seconds.
+// the agent looks for one every half second.
 //
 // The programs repeat the route and neighbour lookup once per kernel tick. A lookup for every packet would get slower with every
 // ip rule on the host. As a result, after a failover the programs use the old holder's MAC for up to one tick. With ECMP,

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // This file has one poll of the directory source (--source dir:PATH). A poll walks the directory tree, finds the manifests that
@@ -23,8 +24,8 @@ type folder struct {
 	problem     cluster.Problem
 }
 
-// Only one poll in fullScanEvery checks every file. The others cost one stat(2) for each directory: creating, deleting or
-// replacing a file changes that result, the directory's stamp.
+// Every file is checked once in the time of fullScanEvery polls. The other polls cost one stat(2) for each directory: creating,
+// deleting or replacing a file changes that result, the directory's stamp.
 const fullScanEvery = 10
 
 // poll scans the directory once, and sets s.changed if the objects or problems have changed, so that a new Snapshot is needed.
@@ -42,7 +43,13 @@ func (s *Source) poll(now time.Time) {
 	}
 	s.polls++
 	s.pendingDeletions.foundInThisPoll = false
-	if err := s.scan(w, s.dir, w.root, s.polls%fullScanEvery == 0, now); err != nil {
+	full := s.polls%fullScanEvery == 0
+	if s.notifier != nil { // polls are left out, so the time decides
+		if full = !now.Before(s.nextFullScan); full {
+			s.nextFullScan = time.Now().Add(reconcile.UntilNext(fullScanEvery * s.pollEvery))
+		}
+	}
+	if err := s.scan(w, s.dir, w.root, full, now); err != nil {
 		s.markUnreadable(err)
 		return
 	}
@@ -149,6 +156,7 @@ func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) err
 	at := stampOf(os.Stat(dir))
 	changed := full || at != f.listedStamp
 	if changed {
+		s.notifier.watch(dir)
 		entries, err := os.ReadDir(dir)
 		if dir != s.dir {
 			if os.IsNotExist(err) { // the next poll sees the deletion in the parent directory
@@ -241,6 +249,7 @@ func (s *Source) dropFolder(dir string) {
 	}
 	s.changed = s.changed || f.problem != (cluster.Problem{})
 	delete(s.folders, dir)
+	s.notifier.unwatch(dir)
 }
 
 // deletions are the files that are gone, but whose objects are still in effect. If the whole directory vanishes, its objects must
