@@ -3,6 +3,7 @@ package agent
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -33,14 +34,19 @@ func TestWhichCallersGetAHint(t *testing.T) {
 			{Namespace: "crm", Name: "stranger"},
 		},
 	}
-	called := map[netip.Addr]time.Duration{}
+	called := map[cluster.Call]time.Duration{}
 	for i := range view.Pods {
 		addr := netip.AddrFrom4([4]byte{10, 244, 1, byte(10 + i)})
-		view.Pods[i].Node, view.Pods[i].Addrs, called[addr] = "n1", []netip.Addr{addr}, steer.CallerTimeout
+		view.Pods[i].Node, view.Pods[i].Addrs = "n1", []netip.Addr{addr}
+		called[cluster.Call{Src: addr, Dst: netip.MustParseAddr("203.0.113.5"), Protocol: cluster.TCP, Port: 443}] = steer.CallerTimeout
 	}
 	view.Pods = append(view.Pods, cluster.Pod{Namespace: "shop", Name: "quiet", Node: "n1", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.99")}})
+	view.Routes[0].Destinations[0].Ports = []cluster.Port{{Protocol: cluster.TCP, First: 443, Last: 443}}
 	plan, _ := cluster.Build(view, nil)
-	unselected := map[bool]cluster.Plan{false: cluster.Unselected(view, plan.Of(false), false)}
+	for _, call := range []cluster.Call{{Dst: netip.MustParseAddr("203.0.113.5"), Port: 80}, {Dst: netip.MustParseAddr("198.51.100.5"), Port: 443}} {
+		call.Src, call.Protocol = netip.MustParseAddr("10.244.1.99"), cluster.TCP // no route lists that port, or that address
+		called[call] = steer.CallerTimeout
+	}
 	var h hints
 	const both = "forgot: payments, other-route: all,payments"
 	for _, c := range []struct {
@@ -48,11 +54,11 @@ func TestWhichCallersGetAHint(t *testing.T) {
 		want  string
 	}{{0, both}, {time.Minute, ""}, {hintEvery, both}} {
 		var got []string
-		for _, e := range h.update(view, plan, unselected, now.Add(c.after), func(string, bool) map[netip.Addr]time.Duration { return called }) {
+		for _, e := range h.update(view, plan, now.Add(c.after), called) {
 			_, advice, _ := strings.Cut(e.Note, "To use the VIP 192.0.2.10, add the annotation sallyport.dev/egress-routes")
 			got = append(got, e.Object.Name+advice)
 		}
-		if strings.Join(got, ", ") != c.want || len(h.notes()) != 2 {
+		if slices.Sort(got); strings.Join(got, ", ") != c.want || len(h.notes()) != 2 {
 			t.Errorf("after %v the hints are %q, want %q; the notes are %v", c.after, got, c.want, h.notes())
 		}
 	}
@@ -69,8 +75,8 @@ func TestTheRulesForHintsHaveEachDestinationOnce(t *testing.T) {
 	}
 	plan, _ := cluster.Build(view, nil)
 	var table netfilter.Table
-	steer.RecordUnselected(&table, cluster.Unselected(view, plan.Of(false), false))
-	if classes := table.Classifiers[0].Classes; len(classes) != 1 || len(classes[0]) != routes {
-		t.Errorf("the classes are %v, want one with %d destinations", classes, routes)
+	steer.RecordUnselected(&table, cluster.NewAdvisor(view, plan.Of(false)))
+	if targets := table.Classifiers[0].DefaultTargets; len(targets) != routes || len(table.Chains) != 2 {
+		t.Errorf("the rules have %d chains and the destinations %v, want 2 and %d destinations", len(table.Chains), targets, routes)
 	}
 }

@@ -40,8 +40,7 @@ func (a *Agent) want(run *applyRun, v6 bool) (*apply.Wanted, []cluster.Problem) 
 	steer.AddHairpin(&table, run.tunnel, hairpin)
 	run.responses.AddTo(&table, node.Plan, node.Pods) // queues DNS responses for inspection
 	// Record the pods that connect to a route's destination without being selected, so that the status can give advice.
-	run.unselected[v6] = cluster.Unselected(run.local, node.Plan, v6)
-	steer.RecordUnselected(&table, run.unselected[v6])
+	steer.RecordUnselected(&table, cluster.NewAdvisor(run.local, node.Plan))
 	a.dataPlane.Adapt(&table, node)
 	hostfirewall.CountTunnelled(&table, run.tunnel, a.hasSteered, steer.RestoreTunnelled)
 

@@ -116,7 +116,7 @@ func drawNodes(t *rapid.T) (nodes []drawnNode) {
 	cfg := Config{NodeName: "n1", NodeIP: netip.MustParseAddr("192.0.2.1"), Tunnel: tunnel.DefaultConfig(), Names: Names{Port: 7966}}
 	a := &Agent{cfg: cfg, dataPlane: dataplane.New(dataplane.Config{}, log), hasSteered: true}
 	view := drawView(t)
-	run := &applyRun{snap: view, local: view, tunnel: cfg.Tunnel, responses: steer.Responses{Tunnel: cfg.Tunnel}, unselected: map[bool]cluster.Plan{}}
+	run := &applyRun{snap: view, local: view, tunnel: cfg.Tunnel, responses: steer.Responses{Tunnel: cfg.Tunnel}}
 	run.plan, run.planProblems = cluster.Build(view, nil)
 	var missing cluster.MissingAddrs
 	if oneIn(t, 6, "awaited") {

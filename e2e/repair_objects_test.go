@@ -65,7 +65,7 @@ var listings = []listing{
 	// Each line of the ruleset gets its table, its chain or set, and its position there. The two programs add to iptables' chains
 	// in any order. A rule's digest may depend on the index of an interface. The kernel protects the tables that have an owner.
 	{
-		"nft", `nft -s list ruleset | sed -E '/set (callers-of|_grace )/,/^\t}/{/elements|^\t\t\t/d}; s/(timeout|expires) [0-9][0-9a-z]*|comment "[0-9a-f]{12}"//g' | awk '
+		"nft", `nft -s list ruleset | sed -E '/set (calls |_grace )/,/^\t}/{/elements|^\t\t\t/d}; s/(timeout|expires) [0-9][0-9a-z]*|comment "[0-9a-f]{12}"//g' | awk '
 			/^table/ {table = $2 " " $3; owned = sub(/# progname .*/, ""); part = ""; n = 0}
 			/^table/ && !owned {print "delete table", table; print "flush table", table}
 			/^\t[a-z]/ {part = $2; n = 0}

@@ -43,7 +43,7 @@ var legacy = map[string]string{
 var restless = []*regexp.Regexp{
 	regexp.MustCompile(`(?m)^# (Generated|Completed|Warning).*\n`),
 	regexp.MustCompile(`\[\d+:\d+\]`),
-	regexp.MustCompile(`(?s)\tset callers-of-\d+ \{.*?\n\t\}\n`),                   // traffic fills it
+	regexp.MustCompile(`(?s)\tset calls \{.*?\n\t\}\n`),                            // traffic fills it
 	regexp.MustCompile(`(?s)\tset _grace \{.*?\n\t\}\n`),                           // a pod leaves it after 20 s
 	regexp.MustCompile(`(?m)^(References|Size in memory): .*\n`),                   // ipset
 	regexp.MustCompile(` (timeout|packets|bytes|expires) \d+\w*`),                  // elements that age or count

@@ -271,7 +271,7 @@ func actionText(a Action) string {
 	case Classify:
 		return "classify by " + a.By + formatByNumber(a.To)
 	case Remember:
-		return fmt.Sprintf("remember the source in %s for %s", a.Set, a.For)
+		return fmt.Sprintf("remember the call in %s for %s", a.Set, a.For)
 	case CountConnMark:
 		return fmt.Sprintf("count connmark/%#x%s", a.Mask, formatByNumber(a.Names))
 	}
