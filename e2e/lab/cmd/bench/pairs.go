@@ -100,6 +100,13 @@ func (m *matrix) costOf(ctx context.Context, name string) (costs []float64, err 
 			worst, worstCell = ratio, fmt.Sprintf("%.1f: %s", ratio, f.title)
 		}
 	}
+	// Idle connections are in the sum of each pair that has them, so only the small site shows what they cost at rest.
+	for i, f := range siteFigures {
+		if name == "connections" && strings.HasSuffix(f.title, "ms/s") && costs[i] > f.noise && costs[i]/m.costs["small"][i] > worst {
+			worst = costs[i] / m.costs["small"][i]
+			worstCell = fmt.Sprintf("%.1f of the small site: %s", worst, f.title)
+		}
+	}
 	if worst > mostOfSum {
 		m.missed = errors.Join(m.missed, fmt.Errorf("%v: %s, want at most %d", s, worstCell, mostOfSum))
 	}
@@ -140,6 +147,9 @@ func (b *bench) measureSite(ctx context.Context, s site) (costs []float64, err e
 	settle := settling
 	if s["connections"] > 0 { // their burst overflows the listeners, which then dump the table once
 		settle += noticedWithin
+	}
+	if err := w.sendFlows(ctx, s["connections"]); err != nil {
+		return nil, err
 	}
 	if err := errors.Join(connections.add(sources, s["connections"]), s.churn(ctx, w, connections, settle)); err != nil {
 		return nil, err
