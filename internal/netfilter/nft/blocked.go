@@ -1,6 +1,8 @@
 package nft
 
 import (
+	"errors"
+	"fmt"
 	"net/netip"
 	"strings"
 
@@ -13,35 +15,44 @@ import (
 // "daddr ADDRESS iifname != BRIDGE drop". Docker 28.2 and later write one for each container. It runs before conntrack,
 // so it drops replies too.
 func BlockedAddrs(device string) (map[netip.Addr]bool, error) {
-	type acceptRule struct {
-		at chainID
-		to netip.Addr
-	}
 	blocked := map[netip.Addr]bool{}
 	for _, f := range []family{ipv4, ipv6} {
-		err := retryInterrupted(func() error {
-			// accepted has the rules seen so far that accept packets from the device, by chain and destination address. A rule
-			// without an address accepts all destinations.
-			accepted := map[acceptRule]bool{}
-			return everyRule(f, func(at chainID, expressions string) error {
-				if !strings.HasSuffix(at.chain, "PREROUTING") {
-					return nil
+		// The kernel's time for a dump of all rules grows with the square of their number, so only these chains are read.
+		chains, err := withConn(func(c *wire.Conn) (chains []chainID, err error) {
+			err = eachChain(c, wire.Query{Message: unix.NFT_MSG_GETCHAIN, Family: f}, func(table, name string, _ chainShape) {
+				if strings.HasSuffix(name, "PREROUTING") {
+					chains = append(chains, chainID{f, table, name})
 				}
-				switch r := accessRuleOf(f, expressions); {
-				case r.in == device && r.verdict == verdictAccept:
-					accepted[acceptRule{at, r.to}] = true
-				case accepted[acceptRule{at, r.to}] || accepted[acceptRule{at: at}]: // an earlier rule has accepted these packets
-				case r.to.IsValid() && r.notIn != "" && r.notIn != device && r.verdict == verdictDrop:
-					blocked[r.to] = true
-				}
-				return nil
 			})
+			return chains, err
 		})
-		if err != nil {
-			return nil, err
+		if err != nil && !errors.Is(err, wire.ErrNoNFTables) {
+			return nil, fmt.Errorf("list the chains of family %s: %w", f, err)
+		}
+		for _, at := range chains {
+			if err := addBlocked(blocked, at, device); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return blocked, nil
+}
+
+// addBlocked adds the addresses that one chain blocks.
+func addBlocked(blocked map[netip.Addr]bool, at chainID, device string) error {
+	// accepted has the destinations of the rules so far that accept packets from the device. The zero Addr means all.
+	accepted := map[netip.Addr]bool{}
+	chain := map[uint16]string{unix.NFTA_RULE_TABLE: at.table, unix.NFTA_RULE_CHAIN: at.chain}
+	return everyRuleIn(at.family, chain, func(_ chainID, expressions string) error {
+		switch r := accessRuleOf(at.family, expressions); {
+		case r.in == device && r.verdict == verdictAccept:
+			accepted[r.to] = true
+		case accepted[r.to] || accepted[netip.Addr{}]: // an earlier rule has accepted these packets
+		case r.to.IsValid() && r.notIn != "" && r.notIn != device && r.verdict == verdictDrop:
+			blocked[r.to] = true
+		}
+		return nil
+	})
 }
 
 const verdictAccept = "\x00\x00\x00\x01" // NF_ACCEPT

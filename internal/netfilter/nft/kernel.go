@@ -143,9 +143,16 @@ func readChains(c *wire.Conn, t wire.Table, names ...string) (map[string]chainSh
 }
 
 func askForChains(c *wire.Conn, t wire.Table, q wire.Query, chains map[string]chainShape) error {
+	return eachChain(c, q, func(table, name string, shape chainShape) {
+		if table == t.Name { // not every kernel filters a dump of chains by table
+			chains[name] = shape
+		}
+	})
+}
+
+func eachChain(c *wire.Conn, q wire.Query, visit func(table, name string, shape chainShape)) error {
 	var name, of string // of is the name of the chain's table
 	var shape chainShape
-	// Not every kernel filters a dump of chains by table, so the second function, which Ask calls after each chain, does.
 	return c.Ask(q, func(kind uint16, value string) error {
 		switch kind {
 		case unix.NFTA_CHAIN_TABLE:
@@ -171,9 +178,7 @@ func askForChains(c *wire.Conn, t wire.Table, q wire.Query, chains map[string]ch
 		}
 		return nil
 	}, func() {
-		if of == t.Name {
-			chains[name] = shape
-		}
+		visit(of, name, shape)
 		shape = chainShape{}
 	})
 }
