@@ -28,6 +28,7 @@ type watchErrors struct {
 	mu              sync.Mutex
 	problemByWatch  map[string]cluster.Problem
 	failuresByWatch map[string]failures
+	hasWorked       map[string]bool // by watch
 }
 
 // failures is an unbroken series of a watch's errors. All of them show the same fault of this gateway (see faultOf).
@@ -41,12 +42,15 @@ type failures struct {
 var impairsAfter = map[cluster.Faults]time.Duration{cluster.Credentials: 10 * time.Second, cluster.StaleView: 3 * time.Second}
 
 func newWatchErrors(server string, log *slog.Logger) *watchErrors {
-	return &watchErrors{server: server, log: log, problemByWatch: map[string]cluster.Problem{}, failuresByWatch: map[string]failures{}}
+	return &watchErrors{
+		server: server, log: log,
+		problemByWatch: map[string]cluster.Problem{}, failuresByWatch: map[string]failures{}, hasWorked: map[string]bool{},
+	}
 }
 
 // addError records that the watch named watchKey failed with err.
 func (t *watchErrors) addError(watchKey, resource string, err error) {
-	t.noteFailure(watchKey, faultOf(err))
+	t.noteFailure(watchKey, err)
 	object, message := t.explain(resource, err)
 	t.add(watchKey, cluster.Problem{
 		Object: cluster.Object{Name: object}, Reason: cluster.Unreadable,
@@ -54,22 +58,23 @@ func (t *watchErrors) addError(watchKey, resource string, err error) {
 	})
 }
 
-// faultOf returns the fault of this gateway that a watch's error shows. A missing CRD or permission is no such fault: it hits
-// all gateways alike, so moving a VIP would not help.
-func faultOf(err error) cluster.Faults {
+// faultOf returns the fault of this gateway that a watch's error shows. A missing CRD is no such fault, and neither is a permission
+// that was never given: they hit all gateways alike. A permission that is withdrawn spares the other gateways' open watches.
+func faultOf(err error, hasWorked bool) cluster.Faults {
 	switch {
 	case apierrors.IsUnauthorized(err):
 		return cluster.Credentials
-	case apierrors.IsNotFound(err), apierrors.IsForbidden(err):
+	case apierrors.IsNotFound(err), apierrors.IsForbidden(err) && !hasWorked:
 		return 0
 	}
 	// After any other error, the gateway's copy of the cluster state gets out of date.
 	return cluster.StaleView
 }
 
-func (t *watchErrors) noteFailure(watchKey string, fault cluster.Faults) {
+func (t *watchErrors) noteFailure(watchKey string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	fault := faultOf(err, t.hasWorked[watchKey])
 	series := t.failuresByWatch[watchKey]
 	if series.fault != fault {
 		series = failures{fault: fault, first: time.Now()}
@@ -99,6 +104,7 @@ func (t *watchErrors) clear(watchKey string) {
 	p, was := t.problemByWatch[watchKey]
 	delete(t.problemByWatch, watchKey)
 	delete(t.failuresByWatch, watchKey)
+	t.hasWorked[watchKey] = true
 	if !was {
 		return
 	}

@@ -104,8 +104,9 @@ func TestOnlyALastingFaultOfItsOwnImpairsAGateway(t *testing.T) {
 			err  error
 			want cluster.Faults
 		}{
-			{down, 0}, {down, cluster.StaleView}, {rejected, 0}, {down, 0}, {rejected, 0}, {rejected, cluster.Credentials}, {nil, 0}, {rejected, 0},
 			{forbidden, 0}, {forbidden, 0},
+			{down, 0}, {down, cluster.StaleView}, {rejected, 0}, {down, 0}, {rejected, 0}, {rejected, cluster.Credentials}, {nil, 0}, {rejected, 0},
+			{forbidden, 0}, {forbidden, cluster.StaleView},
 		} {
 			if attempt.err == nil {
 				troubles.clear("pods")
