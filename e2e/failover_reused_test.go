@@ -90,3 +90,41 @@ func TestStandbysWithLateViewsGetTheConnectionsOfAReusedAddress(t *testing.T) {
 	})
 	w.hearsThePartner(idle)
 }
+
+// A standby counts as in sync for two seconds after it has deleted a connection, because the holder usually deletes it too.
+func TestANewHolderRestoresWhatItHasJustDeleted(t *testing.T) {
+	w, dirs := startWithOwnDirectories(t)
+	holder := w.holder()
+	late, other := otherGateways(holder)
+	old, err := w.Pod(selected(4))
+	w.must(err)
+	has := func(j int) bool { return strings.Contains(fmt.Sprint(w.kept(j)), old.Addr.String()+":") }
+	w.seenEventually(old.Name, partner, theVIP)
+	w.openWaiting([]string{old.Name}, partner)
+	w.must(w.RemovePod(old.Name))
+	_, err = w.AddPod(lab.PodSpec{Name: "next", Node: 4, Addr: old.Addr, Annotations: old.Annotations})
+	w.must(err)
+	replacePod := func(j int) {
+		w.deliverPod("next", dirs[j])
+		w.deliverPod(old.Name, dirs[j])
+	}
+	replacePod(holder)
+	replacePod(other)
+	await.True(t, "the old pod's connection has ended", func() bool { return !has(holder) })
+	await.True(t, "the agent steers the new pod", func() bool {
+		said, _ := w.Exec("n4", binary, "trace", "default/next", partner.String()+":443")
+		return strings.Contains(said, "route payments") || strings.Contains(said, theVIP.String())
+	})
+	w.seenEventually("next", partner, theVIP)
+	idle := w.openWaiting([]string{"next"}, partner)
+	await.True(t, "the late standby has the new connection", func() bool { return has(late) })
+	replacePod(late)
+	await.True(t, "the late standby has deleted it", func() bool { return !has(late) })
+	w.await(func() error {
+		_, err := w.handOver(holder, "--to", lab.NodeName(late))
+		return err
+	})
+	w.awaitHolder(late)
+	await.True(t, "the new holder has the connection", func() bool { return has(late) })
+	w.hearsThePartner(idle)
+}

@@ -125,6 +125,16 @@ func (d *disputes) mayAsk(now time.Time) bool {
 	return true
 }
 
+// undecided returns the disputed flows, as changes that would put them back.
+func (d *disputes) undecided() (changes []flows.Change) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, e := range d.byKey {
+		changes = append(changes, flows.Change{Op: flows.Put, Flow: e.flow})
+	}
+	return changes
+}
+
 // reset forgets all disputes when this gateway stops being a standby. It returns d.yielded.
 func (d *disputes) reset() (yielded bool) {
 	d.mu.Lock()

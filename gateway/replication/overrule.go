@@ -21,6 +21,21 @@ func (m *Mirror) Deleting(e *conntrack.Entry) {
 	}
 }
 
+// restoreDisputed writes back the flows that this gateway has deleted or refused as a standby, and that the last holder had until
+// the end. A standby counts as in sync while a dispute is young, so a VIP can move before the snapshot. It skips the flows that the
+// tombstones still forbid, and reports whether there were any flows.
+func (p *replicator) restoreDisputed() bool {
+	changes := p.disputes.undecided()
+	if len(changes) == 0 {
+		return false
+	}
+	if err := (holderTable{p}).Adopt(changes); err != nil {
+		p.recordRejection(err)
+	}
+	p.publisher.markLost() // no standby may resume: the kernel's events for these entries are not published
+	return true
+}
+
 // reviewDisputes asks for the snapshots that are due, and ends the deleted pods' tombstones that are no longer needed.
 func (m *Mirror) reviewDisputes(now time.Time) {
 	disputedPods := map[netip.Addr]bool{}

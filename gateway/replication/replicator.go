@@ -127,7 +127,8 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 	var running sync.WaitGroup
 	standby := r.holder != p.mirror.Name && !r.excluded
 	p.following.Store(standby)
-	if !standby && p.disputes.reset() {
+	restored := r.holder == p.mirror.Name && p.restoreDisputed()
+	if !standby && (p.disputes.reset() || restored) {
 		p.mirror.OnDoubtfulEntries()
 	}
 	if r.holder == p.mirror.Name {
