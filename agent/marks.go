@@ -19,6 +19,7 @@ func (a *Agent) neededVIPs(plan cluster.Plan) ([]netip.Addr, error) {
 			return nil, err
 		}
 		a.marks = marks
+		a.awake = len(reserved) > 0
 		a.formerVIPs = sweep.NewFormerVIPs(a.saved.Plan, reserved)
 	}
 	return a.formerVIPs.UpdateNeeded(plan, a.marks)

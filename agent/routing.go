@@ -16,7 +16,7 @@ import (
 // routingProblems reports the VIPs whose packets the kernel routes to a device other than the tunnel, where they are dropped.
 // device is the tunnel device, want is the state that the agent has tried to apply, and applyErr is the result of that.
 func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyErr error) (problems []cluster.Problem) {
-	if applyErr != nil { // the failed apply is the cause, and is reported
+	if applyErr != nil || want.dormant { // a failed apply is the cause, and is reported; a dormant node marks no packet
 		return nil
 	}
 	for _, w := range want.policyRoutes {

@@ -44,7 +44,12 @@ func (a *Agent) want(run *applyRun, v6 bool) (*apply.Wanted, []cluster.Problem) 
 	a.dataPlane.Adapt(&table, node)
 	hostfirewall.CountTunnelled(&table, run.tunnel, a.hasSteered, steer.RestoreTunnelled)
 
-	tunnelPlan := run.tunnel.AgentPlan(tunnelEndpoint, node.VIPs)
+	routed := node.VIPs
+	if !a.awake { // the first ip rule slows down all route lookups of the host
+		routed = nil
+	}
+	tunnelPlan := run.tunnel.AgentPlan(tunnelEndpoint, routed)
+	tunnelPlan.IPv6 = v6
 	tunnelPlan.Headroom = segment.Headroom(a.cfg.NodeIP, a.cfg.VIPs) // for the second encapsulation of an IPv6 cloud VIP
 	// Without a tunnel, the table only drops packets. An example is the IPv6 destinations of a route that has only IPv4 VIPs.
 	onlyDrops := unused || (len(node.VIPs) == 0 && !tunnelEndpoint.IsValid())

@@ -120,6 +120,11 @@ func (d *Plane) Begin(snap cluster.Snapshot, plan cluster.Plan, policyRoutes []t
 	return policyRoutes
 }
 
+// MayBeBypassed reports whether the node has a CNI that bypasses netfilter, or is configured for one.
+func (d *Plane) MayBeBypassed() bool {
+	return d.Catcher != nil || HasDevice(tunnel.CiliumHost) || HasDevice(tunnel.CalicoBPF)
+}
+
 // marksClash reports whether Cilium runs, and may write the fwmark bits by which Sallyport selects a VIP.
 func (d *Plane) marksClash() bool {
 	return d.hasCilium && d.cfg.Tunnel.Marks.SlotBits()&ciliumMarks != 0
