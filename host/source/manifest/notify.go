@@ -2,6 +2,9 @@ package manifest
 
 import (
 	"context"
+	"os"
+	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/fsnotify/fsnotify"
@@ -14,7 +17,14 @@ import (
 type notifier struct {
 	watcher *fsnotify.Watcher
 	changed chan struct{}
+
+	mu    sync.Mutex
+	paths map[string]bool // with a notification since the last poll
+	lost  bool            // there were more
 }
+
+// maxNotified limits the memory for the notifications that arrive during a slow poll.
+const maxNotified = 10_000
 
 // newNotifier returns nil if the host has no inotify instance left.
 func newNotifier() *notifier {
@@ -22,7 +32,7 @@ func newNotifier() *notifier {
 	if err != nil {
 		return nil
 	}
-	return &notifier{watcher: watcher, changed: make(chan struct{}, 1)}
+	return &notifier{watcher: watcher, changed: make(chan struct{}, 1), paths: map[string]bool{}}
 }
 
 // run passes on the notifications until the context ends.
@@ -32,14 +42,46 @@ func (n *notifier) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-n.watcher.Events:
-		case <-n.watcher.Errors: // events were lost
+		case event := <-n.watcher.Events:
+			n.note(filepath.Clean(event.Name), false)
+		case <-n.watcher.Errors:
+			n.note("", true)
 		}
 		select {
 		case n.changed <- struct{}{}:
 		default:
 		}
 	}
+}
+
+func (n *notifier) note(path string, lost bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.lost = n.lost || lost || len(n.paths) >= maxNotified; !n.lost {
+		n.paths[path] = true
+	}
+}
+
+// take returns the paths that have changed since the last call, so that a poll need not check their neighbours. It returns nil
+// if any file may have changed. That includes a switched link or directory, as in a ConfigMap's volume.
+func (n *notifier) take() map[string]bool {
+	if n == nil {
+		return nil
+	}
+	n.mu.Lock()
+	paths, lost := n.paths, n.lost
+	n.paths = map[string]bool{}
+	n.lost = false
+	n.mu.Unlock()
+	if lost || len(paths) == 0 { // without notifications, only a directory's stamp tells of a change
+		return nil
+	}
+	for path := range paths {
+		if info, err := os.Lstat(path); err == nil && !info.Mode().IsRegular() {
+			return nil
+		}
+	}
+	return paths
 }
 
 func (n *notifier) watch(dir string) {

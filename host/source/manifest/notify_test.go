@@ -3,6 +3,7 @@ package manifest
 import (
 	"context"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -35,5 +36,24 @@ func TestAQuietSourceRestsUntilADirectoryChanges(t *testing.T) {
 	write(t, filepath.Join(dir, "below", "pod.yaml"), podYAML("web", "10.244.1.10"))
 	if !pollsWithin(patient) {
 		t.Error("a new file in a subdirectory makes no poll due")
+	}
+}
+
+func TestNotificationsNarrowAPollUnlessALinkIsSwitched(t *testing.T) {
+	dir := t.TempDir()
+	file, link := filepath.Join(dir, "pod.yaml"), filepath.Join(dir, "..data")
+	write(t, file, "")
+	must(t, os.Symlink(".", link))
+	n := &notifier{paths: map[string]bool{}}
+	if n.note(file, false); !n.take()[file] {
+		t.Error("a changed file is not listed")
+	}
+	n.note(file, false)
+	if n.note(link, false); n.take() != nil {
+		t.Error("a switched link may change every file, and the poll is narrowed")
+	}
+	n.note(file, false)
+	if n.note("", true); n.take() != nil {
+		t.Error("notifications were lost, and the poll is narrowed")
 	}
 }

@@ -38,6 +38,9 @@ func (s *Source) poll(now time.Time) {
 		s.markUnreadable(err)
 		return
 	}
+	if s.notified = s.notifier.take(); s.root == nil || w.root != s.realDir {
+		s.notified = nil
+	}
 	if !s.readyToScan(w.root) {
 		return
 	}
@@ -183,7 +186,8 @@ func (s *Source) scan(w walk, dir, realDir string, full bool, now time.Time) err
 		}
 	}
 	for _, path := range f.files {
-		if changed || s.waiting[path] {
+		isNew := s.states[path] == nil || s.pendingDeletions.paths[path]
+		if full || s.waiting[path] || s.notified[path] || (changed && (isNew || s.notified == nil)) {
 			s.pollFile(path, now)
 		}
 	}
