@@ -22,7 +22,6 @@ type Applier struct {
 	mu  sync.Mutex // one transaction at a time: two would undo each other
 
 	mirrors map[wire.Table]*mirror                    // cached copies of the kernel's tables
-	cache   *flattenCache                             // the last Apply's CIDRs as disjoint ranges, for reuse
 	owning  bool                                      // tables get this process as their owner (NFT_TABLE_F_OWNER): see Own
 	flags   uint32                                    // NFT_TABLE_F_* for new tables, unless owning; see Transient
 	commit  func(*wire.Conn, *wire.Transaction) error // Conn.Commit, except in tests
@@ -33,7 +32,7 @@ func New(log *slog.Logger) (*Applier, error) {
 	if _, err := Generation(); errors.Is(err, unix.EPERM) {
 		return nil, fmt.Errorf("use nftables: %w: run as root, or with the capability NET_ADMIN", unix.EPERM)
 	}
-	return &Applier{log: log, mirrors: map[wire.Table]*mirror{}, cache: newFlattenCache(), commit: (*wire.Conn).Commit}, nil
+	return &Applier{log: log, mirrors: map[wire.Table]*mirror{}, commit: (*wire.Conn).Commit}, nil
 }
 
 // Apply makes the kernel's table equal to t. Counters go on counting.
@@ -43,12 +42,12 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 	var want *wantedTable
 	var invalid error
 	compiled := make(chan struct{})
+	m := a.mirror(wire.Table{Family: wire.IP(t.IPv6), Name: t.Name})
 	go func() { // compiles while the table is read, which has to happen on the caller's thread
-		a.cache.startApply()
-		want, invalid = compileWith(t, a.cache)
+		m.cache.startApply()
+		want, invalid = compileWith(t, m.cache)
 		close(compiled)
 	}()
-	m := a.mirror(wire.Table{Family: wire.IP(t.IPv6), Name: t.Name})
 	have, err := m.current()
 	if <-compiled; invalid != nil {
 		return invalid
@@ -116,7 +115,7 @@ func (a *Applier) write(m *mirror, want *wantedTable, have *kernelTable) (err er
 
 func (a *Applier) mirror(t wire.Table) *mirror {
 	if a.mirrors[t] == nil {
-		a.mirrors[t] = &mirror{table: t, bufferSize: eventBufferSize}
+		a.mirrors[t] = &mirror{table: t, bufferSize: eventBufferSize, cache: newFlattenCache()}
 	}
 	return a.mirrors[t]
 }

@@ -85,11 +85,15 @@ func (w *wantedTable) classifier(c netfilter.Classifier, use netfilter.Classify)
 		}
 		return "", fmt.Errorf("classifier %s: there is no chain for value %#x", c.Name, value)
 	}
-	classes, mergedIndex, err := w.classesOf(c, data)
+	encoding := classEncoding{family: w.family, hasPorts: !c.Inbound && !c.BeforeDNAT}
+	if use.To != nil {
+		encoding.values = fmt.Sprint(use.To) // sorted by value
+	}
+	classes, mergedIndex, err := w.classesOf(c.Classes, encoding, data)
 	if err != nil {
 		return out, err
 	}
-	defaults, _, err := w.classesOf(netfilter.Classifier{Name: c.Name, Classes: [][]netfilter.Target{c.DefaultTargets}}, data)
+	defaults, _, err := w.classesOf([][]netfilter.Target{c.DefaultTargets}, encoding, data)
 	if err != nil {
 		return out, err
 	}
@@ -164,43 +168,65 @@ func (w *wantedTable) numberClasses(have *kernelTable) {
 	}
 }
 
-// classesOf flattens the targets of each class and merges equal classes. mergedIndex maps an index of c.Classes to an index of
-// classes. data encodes a target's value as a map value.
-func (w *wantedTable) classesOf(c netfilter.Classifier, data func(uint32) (string, error)) (classes []class, mergedIndex []int, err error) {
+// valueEncoder encodes a target's value as a map value.
+type valueEncoder func(uint32) (string, error)
+
+// classesOf flattens each list of targets and merges equal classes. mergedIndex maps an index of lists to an index of classes.
+func (w *wantedTable) classesOf(
+	lists [][]netfilter.Target, encoding classEncoding, data valueEncoder,
+) (classes []class, mergedIndex []int, err error) {
 	known := map[string]int{}
-	for _, targets := range c.Classes {
-		var out class
-		for _, b := range w.cache.flatten(targets) { // disjoint boxes: ranges of addresses, protocols and ports
-			if !w.inFamily(b.First) {
-				continue
-			}
-			d, err := data(b.Value)
-			if err != nil {
+	for _, targets := range lists {
+		flat := w.cache.flatten(targets)
+		encoded, cached := flat.classes[encoding]
+		if !cached {
+			if encoded.class, err = w.classOf(flat.boxes, encoding.hasPorts, data); err != nil {
 				return nil, nil, err
 			}
-			// Put the box into one of the maps:
-			//   - If it includes protocol 255, it comes from a target without ports, because no target names that reserved
-			//     protocol. It goes into the map byHost.
-			//   - If it is for TCP, UDP or SCTP alone, it goes into that protocol's map. Inbound and BeforeDNAT targets have no
-			//     ports, and use only byHost.
-			//   - Any other box has the same value as the entry in byHost, and needs none.
-			i := slices.IndexFunc(portProtocolNames[:], func(p string) bool { return netfilter.ProtocolNumbers[p] == b.FirstProtocol })
-			if b.LastProtocol == 255 {
-				out.entries[byHost] = append(out.entries[byHost], entry{wire.Addr(b.First), wire.Addr(b.Last), d})
-			} else if i >= 0 && b.LastProtocol == b.FirstProtocol && !c.Inbound && !c.BeforeDNAT {
-				out.entries[i] = append(out.entries[i], entry{rawAddrPort(b.First, b.Ports.First), rawAddrPort(b.Last, b.Ports.Last), d})
+			encoded.fingerprint = fingerprint(encoded.class)
+			if len(flat.classes) >= maxEncodings {
+				clear(flat.classes)
 			}
+			flat.classes[encoding] = encoded
 		}
-		fp := fingerprint(out)
-		i, same := known[fp]
+		i, same := known[encoded.fingerprint]
 		if !same {
 			i = len(classes)
-			known[fp] = i
-			classes = append(classes, out)
+			known[encoded.fingerprint] = i
+			classes = append(classes, encoded.class)
 		}
 		mergedIndex = append(mergedIndex, i)
 	}
 	return classes, mergedIndex, nil
+}
+
+// maxEncodings limits the cached encodings of one list of targets. Each change of the VIPs leaves an outdated one.
+const maxEncodings = 4
+
+// classOf encodes disjoint boxes, which are ranges of addresses, protocols and ports, as map entries.
+func (w *wantedTable) classOf(boxes []netfilter.Box, hasPorts bool, data valueEncoder) (out class, _ error) {
+	for _, b := range boxes {
+		if !w.inFamily(b.First) {
+			continue
+		}
+		d, err := data(b.Value)
+		if err != nil {
+			return out, err
+		}
+		// Put the box into one of the maps:
+		//   - If it includes protocol 255, it comes from a target without ports, because no target names that reserved
+		//     protocol. It goes into the map byHost.
+		//   - If it is for TCP, UDP or SCTP alone, it goes into that protocol's map. Inbound and BeforeDNAT targets have no
+		//     ports, and use only byHost.
+		//   - Any other box has the same value as the entry in byHost, and needs none.
+		i := slices.IndexFunc(portProtocolNames[:], func(p string) bool { return netfilter.ProtocolNumbers[p] == b.FirstProtocol })
+		if b.LastProtocol == 255 {
+			out.entries[byHost] = append(out.entries[byHost], entry{wire.Addr(b.First), wire.Addr(b.Last), d})
+		} else if i >= 0 && b.LastProtocol == b.FirstProtocol && hasPorts {
+			out.entries[i] = append(out.entries[i], entry{rawAddrPort(b.First, b.Ports.First), rawAddrPort(b.Last, b.Ports.Last), d})
+		}
+	}
+	return out, nil
 }
 
 // fingerprint returns a string that is equal for classes with equal entries. It sorts the entries in place.

@@ -23,6 +23,19 @@ type flattenCache struct {
 type flatTargets struct {
 	targets []netfilter.Target
 	boxes   []netfilter.Box
+	classes map[classEncoding]encodedClass // the boxes as map entries
+}
+
+// classEncoding is all that a class's map entries depend on, besides its targets.
+type classEncoding struct {
+	family   family
+	hasPorts bool
+	values   string // the chain of each value, or "" if the values are marks
+}
+
+type encodedClass struct {
+	class
+	fingerprint string
 }
 
 func newFlattenCache() *flattenCache {
@@ -47,22 +60,22 @@ func (f *flattenCache) startApply() {
 	f.previous, f.current = f.current, make(map[uint64]flatTargets, len(f.current))
 }
 
-// flatten returns netfilter.Flatten(targets), from the cache if possible. The caller must not change the boxes.
-func (f *flattenCache) flatten(targets []netfilter.Target) []netfilter.Box {
+// flatten returns the result of netfilter.Flatten(targets), from the cache if possible. The caller must not change the boxes.
+func (f *flattenCache) flatten(targets []netfilter.Target) flatTargets {
 	targetsHash := f.hash(targets)
 	cached, found := f.current[targetsHash]
 	if !found {
 		cached, found = f.previous[targetsHash]
 	}
 	if !found || !slices.EqualFunc(cached.targets, targets, sameTarget) {
-		cached = flatTargets{boxes: netfilter.Flatten(targets)}
+		cached = flatTargets{boxes: netfilter.Flatten(targets), classes: map[classEncoding]encodedClass{}}
 		for _, t := range targets { // deep copies, because the caller may change its targets later
 			t.Except, t.Ports = slices.Clone(t.Except), slices.Clone(t.Ports)
 			cached.targets = append(cached.targets, t)
 		}
 	}
 	f.current[targetsHash] = cached
-	return cached.boxes
+	return cached
 }
 
 // hash leaves out Except and Tier. That is safe, because flatten compares the targets in full before it uses a cached result.

@@ -39,7 +39,7 @@ func TestFlattenedIsFlatten(t *testing.T) {
 					targets[i].Except[0] = prefix.Draw(t, "another exception")
 				}
 			}
-			if got, want := f.flatten(targets), nf.Flatten(targets); !reflect.DeepEqual(got, want) {
+			if got, want := f.flatten(targets).boxes, nf.Flatten(targets); !reflect.DeepEqual(got, want) {
 				t.Fatalf("%v gives\n%v\nnot\n%v", targets, got, want)
 			}
 			if rapid.Bool().Draw(t, "another table") {

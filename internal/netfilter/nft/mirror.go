@@ -16,7 +16,8 @@ import (
 // after lost events, the whole table is read again.
 type mirror struct {
 	table      wire.Table
-	bufferSize int // of the event socket, in bytes; other programs' events queue there too
+	bufferSize int           // of the event socket, in bytes; other programs' events queue there too
+	cache      *flattenCache // for compiling the table; a shared one would forget each table while it compiles the others
 
 	namespace uint64          // inode of the network namespace of conn and socket
 	conn      *wire.Conn      // reads and writes the table; nil before the first use

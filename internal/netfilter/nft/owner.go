@@ -29,7 +29,7 @@ func (a *Applier) Transient() *Applier {
 }
 
 func (a *Applier) transient() *Applier {
-	return &Applier{log: a.log, mirrors: map[wire.Table]*mirror{}, cache: newFlattenCache(), commit: a.commit, flags: wire.Owner}
+	return &Applier{log: a.log, mirrors: map[wire.Table]*mirror{}, commit: a.commit, flags: wire.Owner}
 }
 
 // flagsOfNewTables returns the flags to create a table with.
