@@ -117,3 +117,14 @@ func TestCheckReportsADeadLinkOnlyInASourceFolder(t *testing.T) {
 		t.Errorf("a source folder: %v, %v", found.Problems, err)
 	}
 }
+
+// A gateway that starts during the outage of a mount must not seem more current than those that have the mount's last content.
+func TestALinkThatWasNeverFollowedMakesTheViewStale(t *testing.T) {
+	dir := t.TempDir()
+	fill(t, dir, 1)
+	must(t, os.Symlink(filepath.Join(t.TempDir(), "gone"), filepath.Join(dir, "pods")))
+	_, poll := stepped(t, dir)
+	poll("the fault", func(s cluster.Snapshot) bool {
+		return len(s.Problems) == 1 && s.Problems[0].Harm == cluster.StaleView.OfAll()
+	})
+}

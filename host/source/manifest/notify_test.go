@@ -57,3 +57,31 @@ func TestNotificationsNarrowAPollUnlessALinkIsSwitched(t *testing.T) {
 		t.Error("notifications were lost, and the poll is narrowed")
 	}
 }
+
+func TestASwitchedRootIsNoticedAndItsOldWatchRemoved(t *testing.T) {
+	parent := t.TempDir()
+	dir := filepath.Join(parent, "current")
+	for _, release := range []string{"1", "2"} {
+		write(t, filepath.Join(parent, "releases", release, "pod.yaml"), podYAML("v"+release, "10.244.1.10"))
+	}
+	must(t, os.Symlink("releases/1", dir))
+	must(t, os.Symlink("releases/2", dir+".next"))
+	s := New(dir, slog.New(slog.DiscardHandler))
+	if s.notifier = newNotifier(); s.notifier == nil {
+		t.Skip("the host has no inotify instance left")
+	}
+	go s.notifier.run(t.Context())
+	s.poll(time.Now())
+	must(t, os.Rename(dir+".next", dir))
+	await.From(t, s.notifier.changed)
+	s.poll(time.Now())
+	await.True(t, "the new release is watched", func() bool {
+		paths := s.notifier.take() // nil while it has the switch itself
+		write(t, filepath.Join(parent, "releases", "1", "old.yaml"), "")
+		write(t, filepath.Join(parent, "releases", "2", "new.yaml"), "")
+		if paths[filepath.Join(dir, "old.yaml")] {
+			t.Error("the old release is still watched")
+		}
+		return paths[filepath.Join(dir, "new.yaml")]
+	})
+}

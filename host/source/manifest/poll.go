@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -40,6 +41,14 @@ func (s *Source) poll(now time.Time) {
 	}
 	if s.notified = s.notifier.take(); s.root == nil || w.root != s.realDir {
 		s.notified = nil
+	}
+	if w.root != s.realDir { // a link was switched, and the old directories may stay
+		for dir := range s.folders {
+			s.notifier.unwatch(dir)
+		}
+		if _, err := os.Readlink(s.dir); err == nil { // only the parent is notified of the next switch
+			s.notifier.watch(filepath.Dir(s.dir))
+		}
 	}
 	if !s.readyToScan(w.root) {
 		return
@@ -215,7 +224,8 @@ func (s *Source) setFolderError(dir string, f *folder, err error) {
 }
 
 func (s *Source) setProblem(f *folder, p cluster.Problem) {
-	if p != (cluster.Problem{}) && len(f.files)+len(f.folders) > 0 { // its last content stays in effect, and gets out of date
+	// The directory's last content gets out of date. A process that has never read it lacks even that, and must not seem current.
+	if p != (cluster.Problem{}) {
 		p.Harm = cluster.StaleView.OfAll()
 	}
 	if p != f.problem {
