@@ -12,6 +12,7 @@ import (
 func TestAKilledHolderAcceptsNoNewConnection(t *testing.T) {
 	inAreaImpaired(t)
 	w := prepareFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, GatewayArgs: []string{"--timing", "wan"}}, families)
+	w.nft("n1", "table ip sally_alive { }") // as after the restore of a saved ruleset
 	w.begin()
 	for _, f := range families {
 		w.seenEventually(selected(2), f.partner, f.vip)

@@ -40,7 +40,8 @@ func (p *Proof) Give(v6 bool) bool {
 	if _, tried := p.owners[v6]; !tried {
 		conn, err := p.create(wire.Table{Family: wire.IP(v6), Name: tableName})
 		if err != nil {
-			p.log.Info("a killed holder will accept connections until its lease ends: preventing that needs Linux 5.12", "error", err)
+			p.log.Info("a killed holder will accept connections until its lease ends: the kernel rejects a table with an owner, "+
+				"as it does before Linux 5.12", "table", tableName, "error", err)
 		}
 		p.owners[v6] = conn
 	}
@@ -56,6 +57,8 @@ func (p *Proof) create(t wire.Table) (*wire.Conn, error) {
 	setMark := wire.Mark.SetTo(wire.Mark.Bits(wire.Native(^mark.Mask), wire.Native(mark.Value)))
 	first := wire.All(wire.ConnStatus.Masked(wire.Native(confirmed)).Is(wire.Native(0)), wire.ConnZone.Is(wire.Zone(p.cfg.Zone)))
 	var tx wire.Transaction
+	tx.AddTable(t, 0) // a restored ruleset may have a copy without an owner, which cannot get one
+	tx.DeleteTable(t)
 	tx.AddTable(t, wire.Owner)
 	tx.AddChain(t, chainName, wire.Filter(unix.NF_INET_POST_ROUTING, beforeSNAT))
 	tx.AddRule(t, chainName, "the gateway's process lives", first, wire.In(p.cfg.Tunnel.Device), setMark)
