@@ -40,7 +40,7 @@ func (a *Agent) bindSources(run *applyRun) error {
 func (a *Agent) checkSources(run *applyRun, families ...*apply.Wanted) {
 	for _, w := range families {
 		if w != nil {
-			plan := cluster.Plan{VIPs: run.rulesPlan.VIPs, Blocks: run.rulesPlan.Blocks}.Of(w.Table.IPv6) // the routes do not matter here
+			plan := cluster.Plan{VIPs: run.rulesPlan.VIPs, Blocks: run.rulesPlan.Blocks}.Of(w.Table.IPv6)
 			plan.VIPs = cluster.SortedAddrs(slices.Concat(plan.VIPs, a.vipsOfDeletedRoutes(w.Table.IPv6)))
 			steer.CheckSources(&w.Table, run.tunnel, a.cfg.Names.Port, plan, run.wiring)
 		}

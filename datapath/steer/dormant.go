@@ -15,7 +15,7 @@ import (
 func MakeDormant(t *nf.Table, device string) {
 	const ourPorts = "our-ports"
 	steer := slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Hook == nf.PreroutingTranslated })
-	forward := slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == "forward" })
+	forward := slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == forwardChain })
 	rules := t.Chains[steer].Rules
 	afterChecks := slices.IndexFunc(rules, func(r nf.Rule) bool { return r.Count != ForgedSource })
 
@@ -38,9 +38,10 @@ func MakeDormant(t *nf.Table, device string) {
 			atPorts = append(atPorts, r)
 		}
 	}
-	first = append(first, nf.Rule{Match: nf.Match{State: nf.Established, NotIn: device}, Action: nf.Return{}, Why: "this node steers nothing"})
+	established := nf.Match{State: nf.Established, NotIn: device}
+	first = append(first, nf.Rule{Match: established, Action: nf.Return{}, Why: "this node steers nothing"})
 	t.Chains[steer].Rules = append(first, rules[afterChecks:]...)
 	t.Chains = slices.DeleteFunc(append(t.Chains, nf.Chain{Name: ourPorts, Rules: atPorts}), func(c nf.Chain) bool {
-		return slices.Contains([]string{"forward", "tunnel-in", "tunnel-out", "errors", "no-way-out"}, c.Name)
+		return slices.Contains([]string{forwardChain, tunnelInChain, tunnelOutChain, errorsChain, noWayOutChain}, c.Name)
 	})
 }

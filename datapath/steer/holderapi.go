@@ -13,7 +13,7 @@ import (
 func CloseHolderAPIPort(t *nf.Table, port uint16) {
 	const vips = "vips"
 	t.Sets = append(t.Sets, nf.Set{Name: vips, Addrs: cluster.SortedAddrs(slices.Clone(t.VIPs))})
-	forward := &t.Chains[slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == "forward" })]
+	forward := &t.Chains[slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == forwardChain })]
 	// Insert the rule after the chain's first rule, which drops forged tunnel packets, and before those that let packets pass.
 	forward.Rules = slices.Insert(forward.Rules, 1, nf.Rule{
 		Match: nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: port, DstSet: vips, NotSrcSet: nodeSet}, Count: UnknownSender, Action: nf.Drop{},

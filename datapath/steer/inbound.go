@@ -26,7 +26,7 @@ type receiveChains struct {
 // receiveFromTunnel accepts tunnel packets only from nodes and VIPs, and inner packets only for known connections.
 func (b *builder) receiveFromTunnel() (c receiveChains) {
 	// Only packets without a fwmark are checked. One that has a fwmark was already checked by a gateway on this host.
-	c.prerouting = nf.Chain{Name: "tunnel-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
+	c.prerouting = nf.Chain{Name: tunnelInChain, Hook: nf.PreroutingRaw, Rules: []nf.Rule{
 		{Match: nf.Match{Mark: &b.noMark, Protocol: b.udp, DstPort: b.Tunnel.Port, DstLocal: true}, Action: nf.Goto{Chain: "at-port"}},
 	}}
 	c.atPort = nf.Chain{Name: "at-port", Rules: []nf.Rule{
