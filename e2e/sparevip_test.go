@@ -279,3 +279,17 @@ func TestASwitchsCacheWithholdsNoVIP(t *testing.T) {
 	w.startPrograms()
 	w.areAnnounced()
 }
+
+func TestARouteLeavesItsAddressToANeighbourThatAnswersOnlyPings(t *testing.T) {
+	w := newSpareWorld(t)
+	w.occupy()
+	w.nft(occupant, fmt.Sprintf("table arp picky { chain in { type filter hook input priority 0; "+
+		"arp operation request arp daddr ip %s meta pkttype host drop; }; }", w.spares[0]))
+	claims := w.countFrames("arp saddr ip %s;", w.spares[0])
+	w.payAs(w.spares...)
+	w.startPrograms()
+	w.says(lab.Gateway, w.holderOf(w.spares[0]), w.spares[0].String(), "give its routes another VIP")
+	if n := claims(); n > 0 {
+		t.Errorf("the gateways have sent %d frames from the neighbour's address", n)
+	}
+}
