@@ -40,7 +40,7 @@ func MakeDormant(t *nf.Table, device string) {
 	}
 	established := nf.Match{State: nf.Established, NotIn: device}
 	first = append(first, nf.Rule{Match: established, Action: nf.Return{}, Why: "this node steers nothing"})
-	t.Chains[steer].Rules = append(first, rules[afterChecks:]...)
+	t.Chains[steer].Rules = slices.Concat(first, rules[afterChecks:])
 	t.Chains = slices.DeleteFunc(append(t.Chains, nf.Chain{Name: ourPorts, Rules: atPorts}), func(c nf.Chain) bool {
 		return slices.Contains([]string{forwardChain, tunnelInChain, tunnelOutChain, errorsChain, noWayOutChain}, c.Name)
 	})

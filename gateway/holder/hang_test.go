@@ -329,7 +329,7 @@ func group(t *testing.T, timing election.Timing) (names []string, kernels map[st
 		fit := make(chan eligibility, 1)
 		fit <- eligibility{vip: one.Addr.String(), ok: true}
 		e := &electionLoop{
-			mirror: inSync{},
+			mirror:    inSync{},
 			messenger: plug{net, name}, leaseApplier: k, id: name, now: boottime.Now, log: log, vips: map[string]vip.VIP{one.Addr.String(): one},
 			eligibility: fit, steps: make(chan func()), ended: make(chan struct{}), electors: electors{names: names},
 			machine: m, transitions: map[string]map[string]uint64{}, history: election.NewHistory([]string{one.Addr.String()}, 10, time.Now()),

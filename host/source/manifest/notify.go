@@ -44,8 +44,8 @@ func (n *notifier) run(ctx context.Context) {
 			return
 		case event := <-n.watcher.Events:
 			n.note(filepath.Clean(event.Name), false)
-		case <-n.watcher.Errors:
-			n.note("", true)
+		case err := <-n.watcher.Errors: // the kernel's queue has overflowed
+			n.note("", err != nil)
 		}
 		select {
 		case n.changed <- struct{}{}:
