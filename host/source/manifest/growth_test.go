@@ -101,10 +101,20 @@ func grows(t *testing.T, prepare func(n int) func()) {
 	t.Helper()
 	const size, most = 100, 15
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // it would be at work at any time
-	one, ten := prepare(size), prepare(10*size)
+	// Ten runs on one small input would stay in the processor's cache, which the large input does not fit.
+	var small []func()
+	for range 10 {
+		small = append(small, prepare(size))
+	}
+	tenSmall := func() {
+		for _, run := range small {
+			run()
+		}
+	}
+	ten := prepare(10 * size)
 	ten() // has the memory at hand
 	for try := 1; ; try++ {
-		growth := 10 * spent(t, 1, ten).Seconds() / spent(t, 10, one).Seconds()
+		growth := 10 * spent(t, ten).Seconds() / spent(t, tenSmall).Seconds()
 		t.Logf("ten times as many take %.1f times as long", growth)
 		switch {
 		case growth < most:
@@ -116,12 +126,10 @@ func grows(t *testing.T, prepare func(n int) func()) {
 }
 
 // spent is the processor time that the work takes.
-func spent(t *testing.T, times int, work func()) time.Duration {
+func spent(t *testing.T, work func()) time.Duration {
 	t.Helper()
 	runtime.GC()
 	began := processor.Used(t)
-	for range times {
-		work()
-	}
+	work()
 	return processor.Used(t) - began
 }
