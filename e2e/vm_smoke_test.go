@@ -96,6 +96,7 @@ func (tr *tour) cleansUp() {
 		nodes[have[0]] = true
 	}
 	for j := range nodes {
+		tr.expectLeaksFrom(j) // without rules, the last packets of its pods' connections have the node's IP
 		_, err := tr.Cleanup(j, "--state-dir", tr.StateDir(lab.Agent, j))
 		tr.must(err)
 		state := tr.run(lab.NodeName(j), "nft list tables; ip -o link; ip -o address; ip rule; ip -6 rule; ip route show table all")
