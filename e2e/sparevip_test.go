@@ -190,6 +190,9 @@ func TestAVIPInUseIsNoSpareVIP(t *testing.T) {
 	w.handOverSpares()
 	w.areAnnounced()
 
+	for _, c := range conns { // nothing repeats the reset below, so the node's neighbour entry must not name the occupant
+		w.transfer(c, c, 1000)
+	}
 	for _, spare := range w.spares { // the occupant's last answer must not be what makes the holder look again
 		w.awaitVIP(w.holderOf(spare), spare, "probed", func(v status.VIP) bool { return time.Since(v.Since) > 2*vip.ProbeAfter })
 	}
