@@ -53,8 +53,8 @@ func readFault(file string) (fault, error) {
 			f.red = append(f.red, redTest{pkg, test, message})
 		}
 	}
-	if f.promise == "" || len(f.red) == 0 {
-		return f, fmt.Errorf("%s: a line \"Promise: …\" and one %q come before the patch", file, redSyntax)
+	if f.promise == "" || len(f.red) == 0 || f.diff == "" {
+		return f, fmt.Errorf("%s: a line \"Promise: …\" and one %q come before the line \"diff --git\"", file, redSyntax)
 	}
 	return f, nil
 }
