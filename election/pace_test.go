@@ -118,3 +118,28 @@ func TestAnIdleGroupSendsOnlyAtOneHeartbeat(t *testing.T) {
 		}
 	}
 }
+
+// A standby applies the batches in its socket at the first step in which the VIP is overdue. That must not wait for the election.
+func TestAVIPIsOverdueBeforeItsLeaseEnds(t *testing.T) {
+	for _, name := range []string{"fast", "default", "cloud", "wan"} {
+		for phase := range 8 {
+			timing := Profiles[name]
+			w := newWorld(uint64(phase), 3, []string{vip}, timing)
+			w.elect(three...)
+			w.run(timing.Lease + time.Duration(phase)*timing.Heartbeat/2)
+			warned := map[*node]bool{}
+			w.did = func(by *node, _ Ready) {
+				if len(by.m.Overdue()) > 0 && by.m.StatusOf(vip).Holder != "" {
+					warned[by] = true
+				}
+			}
+			if w.run(timing.Lease); len(warned) > 0 {
+				t.Errorf("%s: the VIP is overdue although its holder lives", name)
+			}
+			w.holders(vip)[0].kill(false)
+			if w.run(2 * timing.Lease); len(warned) != 2 {
+				t.Errorf("%s, phase %d: %d standbys have found the VIP overdue before the holder was lost, want 2", name, phase, len(warned))
+			}
+		}
+	}
+}
