@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
@@ -106,6 +107,8 @@ func readOnce(c *wire.Conn, t wire.Table, chains ...string) (*kernelTable, error
 		if err := c.Elements(t, name, func(e wire.Element) { found = append(found, elementOf(e)) }); err != nil {
 			return nil, fmt.Errorf("elements of %s: %w", name, err)
 		}
+		// The kernel has no key twice, so the much slower stable sort of sortElements is not needed.
+		slices.SortFunc(found, func(a, b element) int { return a.compare(b.key) })
 		table.elements[name] = sortElements(found)
 	}
 	table.counters, err = c.Counters(t)
