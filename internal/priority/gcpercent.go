@@ -10,12 +10,12 @@ import (
 
 var collectSooner sync.Once
 
-// CollectSooner sets GOGC to 50: garbage may grow to half of the live heap instead of all of it. It is for a process with a large
+// CollectSooner sets GOGC to 35: garbage may grow to a third of the live heap instead of all of it. It is for a process with a large
 // heap that hardly changes. It does nothing if the environment variable GOGC is set. It also does nothing in a process with
 // real-time priority, in which this package's Collect keeps collections rare.
 func CollectSooner() {
 	if os.Getenv("GOGC") == "" && !inRealTime.Load() {
-		collectSooner.Do(func() { debug.SetGCPercent(50) })
+		collectSooner.Do(func() { debug.SetGCPercent(35) })
 	}
 }
 
