@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -69,6 +70,9 @@ func (b *bench) dense(ctx context.Context) (_ string, err error) {
 
 func fakeRoute(i int) string { return fmt.Sprintf("fake-%d", i%scaleRoutes) }
 
+// firstApply matches the log line of a process's first apply.
+var firstApply = regexp.MustCompile(`in place".*"took_ms":(\d+)`)
+
 // coldStart starts one program alone on a host that has nothing of ours, not even
 // its last view, and ends it again.
 func (w *world) coldStart(ctx context.Context, role lab.Role, r *burden) error {
@@ -83,12 +87,6 @@ func (w *world) coldStart(ctx context.Context, role lab.Role, r *burden) error {
 	if err != nil {
 		return err
 	}
-	// A gateway applies again before it is ready, so the first apply is read as soon as it has ended.
-	took, err := w.applied(role, began)
-	if err != nil {
-		return errors.Join(err, p.Kill())
-	}
-	r.apply.add(took)
 	if err := lab.Await(patience, w.ready(role, 1)); err != nil {
 		return errors.Join(err, p.Kill())
 	}
@@ -96,6 +94,13 @@ func (w *world) coldStart(ctx context.Context, role lab.Role, r *burden) error {
 	if err := wait(ctx, settling); err != nil {
 		return errors.Join(err, p.Kill())
 	}
+	// The status has only the latest apply, and a gateway applies again before it is ready.
+	applies := firstApply.FindAllStringSubmatch(read(p.Log), -1)
+	if applies == nil {
+		return errors.Join(fmt.Errorf("%s lacks the first apply", p.Log), p.Kill())
+	}
+	took, _ := time.ParseDuration(applies[len(applies)-1][1] + "ms")
+	r.apply.add(took)
 	resident, peak, err := memoryOf(p.Pid)
 	r.resident, r.peak = append(r.resident, resident), append(r.peak, peak)
 	return errors.Join(err, p.Stop())

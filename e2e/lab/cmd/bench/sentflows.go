@@ -5,6 +5,8 @@ import (
 	"net"
 	"net/netip"
 	"time"
+
+	"github.com/sallyport/sallyport/e2e/lab"
 )
 
 // sendFlows makes the real pod begin UDP flows. Cloned conntrack entries have seen no packet, so they never reach the fast path's
@@ -33,5 +35,7 @@ func (w *world) sendFlows(ctx context.Context, count int) error {
 			return err
 		}
 	}
-	return nil
+	// The flows stay in the maps. Their conntrack entries must make room for the clones.
+	_, err = w.Exec(lab.NodeName(1), "conntrack", "--delete", "--proto", "udp")
+	return err
 }
