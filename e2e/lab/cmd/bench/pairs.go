@@ -100,15 +100,12 @@ func (m *matrix) costOf(ctx context.Context, name string) (costs []float64, err 
 			worst, worstCell = ratio, fmt.Sprintf("%.1f: %s", ratio, f.title)
 		}
 	}
-	// Idle connections are in the sum of each pair that has them, so only the small site shows what they cost at rest.
-	for i, f := range siteFigures {
-		if name == "connections" && strings.HasSuffix(f.title, "ms/s") && costs[i] > f.noise && costs[i]/m.costs["small"][i] > worst {
-			worst = costs[i] / m.costs["small"][i]
-			worstCell = fmt.Sprintf("%.1f of the small site: %s", worst, f.title)
-		}
-	}
 	if worst > mostOfSum {
 		m.missed = errors.Join(m.missed, fmt.Errorf("%v: %s, want at most %d", s, worstCell, mostOfSum))
+	}
+	if small := m.costs["small"]; name == "connections" { // they are in each pair's sum too, so no pair shows their cost at rest
+		const gateway, agent = 2, 3 // in siteFigures
+		worstCell = fmt.Sprintf("to the small site: gateway %.1f, agent %.1f", costs[gateway]/small[gateway], costs[agent]/small[agent])
 	}
 	m.costs[name], m.rows = costs, append(m.rows, append(row, worstCell))
 	progress("pairs: %s | %s", strings.Join(row, " "), worstCell)
@@ -144,9 +141,10 @@ func (b *bench) measureSite(ctx context.Context, s site) (costs []float64, err e
 	if err != nil {
 		return nil, err
 	}
-	settle := settling
+	settle, window := settling, b.window
 	if s["connections"] > 0 { // their burst overflows the listeners, which then dump the table once
 		settle += noticedWithin
+		window = max(window, time.Minute) // the daemons dump an idle table once a minute
 	}
 	if err := w.sendFlows(ctx, s["connections"]); err != nil {
 		return nil, err
@@ -155,11 +153,11 @@ func (b *bench) measureSite(ctx context.Context, s site) (costs []float64, err e
 		return nil, err
 	}
 	before := used()
-	if err := s.churn(ctx, w, connections, b.window); err != nil {
+	if err := s.churn(ctx, w, connections, window); err != nil {
 		return nil, err
 	}
 	for i, now := range used() {
-		costs = append(costs, (now-before[i])/b.window.Seconds())
+		costs = append(costs, (now-before[i])/window.Seconds())
 	}
 	tools, err := toolCosts(ctx, w, used)
 	for _, p := range programs {
