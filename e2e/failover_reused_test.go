@@ -118,8 +118,11 @@ func TestANewHolderRestoresWhatItHasJustDeleted(t *testing.T) {
 	w.seenEventually("next", partner, theVIP)
 	idle := w.openWaiting([]string{"next"}, partner)
 	await.True(t, "the late standby has the new connection", func() bool { return has(late) })
+	snapshots := func() uint64 { return w.status(lab.Gateway, holder).VIPs[0].Replication.Snapshots }
+	before := snapshots()
 	replacePod(late)
-	await.True(t, "the late standby has deleted it", func() bool { return !has(late) })
+	// On a slow machine, the standby may already have asked for the connection again.
+	await.True(t, "the late standby has deleted it", func() bool { return !has(late) || snapshots() > before })
 	w.await(func() error {
 		_, err := w.handOver(holder, "--to", lab.NodeName(late))
 		return err
