@@ -115,7 +115,8 @@ func TestARouterPodIsNotAForger(t *testing.T) {
 		w.delivers("a remote network", remote, w.sends(borrowing(router, remote), f.public, genuinePort, nil))
 		w.sh(selected(2), "ip route add %s via %s", f.of(w.addrOf("behind")), f.of(w.addrOf(router)))
 		w.pings(selected(2), f.of(w.addrOf("behind")))
-		// The node reaches the holder through the router, which returns its packets.
+		// The node reaches the holder through the router, which returns the holder's packets. The node's own must not loop back.
+		w.sh(router, "ip route add blackhole %s", f.vip)
 		w.sh("n2", "ip route add %s via %s", f.vip, f.of(w.addrOf(router)))
 		w.delivers("the VIP behind the router", f.vip, w.sends(borrowing(router, f.vip), f.partner, genuinePort, nil))
 		w.sh("n2", "ip route del %s", f.vip)
