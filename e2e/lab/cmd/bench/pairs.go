@@ -100,12 +100,15 @@ func (m *matrix) costOf(ctx context.Context, name string) (costs []float64, err 
 			worst, worstCell = ratio, fmt.Sprintf("%.1f: %s", ratio, f.title)
 		}
 	}
+	// Idle connections are in the sum of each pair that has them, so only the small site shows what they cost at rest.
+	for i, f := range siteFigures {
+		if name == "connections" && strings.HasSuffix(f.title, "ms/s") && costs[i] > f.noise && costs[i]/m.costs["small"][i] > worst {
+			worst = costs[i] / m.costs["small"][i]
+			worstCell = fmt.Sprintf("%.1f of the small site: %s", worst, f.title)
+		}
+	}
 	if worst > mostOfSum {
 		m.missed = errors.Join(m.missed, fmt.Errorf("%v: %s, want at most %d", s, worstCell, mostOfSum))
-	}
-	if small := m.costs["small"]; name == "connections" { // they are in each pair's sum too, so no pair shows their cost at rest
-		const gateway, agent = 2, 3 // in siteFigures
-		worstCell = fmt.Sprintf("to the small site: gateway %.1f, agent %.1f", costs[gateway]/small[gateway], costs[agent]/small[agent])
 	}
 	m.costs[name], m.rows = costs, append(m.rows, append(row, worstCell))
 	progress("pairs: %s | %s", strings.Join(row, " "), worstCell)
