@@ -132,6 +132,7 @@ func drawNodes(t *rapid.T) (nodes []drawnNode) {
 	}
 	if oneIn(t, 2, "grace") {
 		run.grace = steer.Grace{Pods: addrsOf("10.244.1.10", "fd00:244:1::10"), Destinations: prefixesOf("203.0.113.0/24", "2001:db8:5::/48")}
+		run.grace.OtherSites = addrsOf("203.0.113.9", "2001:db8:5::9")
 	}
 	if oneIn(t, 4, "Docker") {
 		a.exemptNetworks = prefixesOf("172.17.0.0/16")
