@@ -25,9 +25,9 @@ func (d Deselections) Begin(pod netip.Addr, route string, until time.Time) bool 
 	return true
 }
 
-// Follow starts a grace for each pod that a route selects in before and not in after, and reports whether there were any. It
+// Follow starts a grace for each pod that a route selects in before and not in after, and returns those pods. It
 // cancels the grace of a pod that its route selects again. A deleted route starts none.
-func (d Deselections) Follow(before, after Plan, until time.Time) (begun bool) {
+func (d Deselections) Follow(before, after Plan, until time.Time) (begun []netip.Addr) {
 	d.deleteFunc(func(pod netip.Addr, route string, _ time.Time) bool { return after.Selects(route, pod) })
 	exists := make(map[string]bool, len(after.Routes))
 	for i := range after.Routes {
@@ -35,8 +35,8 @@ func (d Deselections) Follow(before, after Plan, until time.Time) (begun bool) {
 	}
 	for _, pod := range before.Rerouted(after) {
 		for _, r := range before.routesOf(pod) {
-			if route := before.Routes[r].Name; exists[route] && !after.Selects(route, pod) {
-				begun = d.Begin(pod, route, until) || begun
+			if route := before.Routes[r].Name; exists[route] && !after.Selects(route, pod) && d.Begin(pod, route, until) {
+				begun = append(begun, pod)
 			}
 		}
 	}

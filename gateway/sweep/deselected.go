@@ -19,8 +19,8 @@ const deselectionGrace = cluster.DeselectionGrace + 5*time.Second
 // grace is over, and those whose routes change during one, because another route may take their connections over.
 func (s *Sweeper) followDeselections() []netip.Addr {
 	c := &s.change
-	until := c.Now.Add(deselectionGrace)
-	if c.Deselected.Follow(c.Before, c.After, until) && c.livePodHasGraceUntil(until) {
+	// A deleted pod's grace needs no timer, because its connections end at once.
+	if begun := c.Deselected.Follow(c.Before, c.After, c.Now.Add(deselectionGrace)); len(slices.DeleteFunc(begun, c.podGone)) > 0 {
 		time.AfterFunc(deselectionGrace, s.reapply)
 	}
 	if len(c.Deselected) == 0 {
@@ -28,19 +28,6 @@ func (s *Sweeper) followDeselections() []netip.Addr {
 	}
 	rerouted := slices.DeleteFunc(c.After.Rerouted(c.Before), func(pod netip.Addr) bool { return c.Deselected[pod] == nil })
 	return append(rerouted, c.Deselected.Due(c.Now)...)
-}
-
-// livePodHasGraceUntil reports whether a grace that ends at that time needs a timer. That of a deleted pod does not, because its
-// connections end at once. Each deletion would otherwise cause a second apply.
-func (c *Change) livePodHasGraceUntil(until time.Time) bool {
-	for pod, routes := range c.Deselected {
-		for _, end := range routes {
-			if end.Equal(until) && !c.podGone(pod) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // scheduleSearch sets Change.Search when a search is due. A pod may have lost its route before this process started, so no change

@@ -98,11 +98,11 @@ func (d *History) RecordPlan(plan cluster.Plan, now time.Time) (graceBegun bool)
 }
 
 // RecordDeselections must follow each RecordPlan. It reports whether a cluster.DeselectionGrace has begun, because a route has
-// stopped selecting a pod.
+// stopped selecting a pod. That of a forgotten pod does not count, because its connections end at once.
 func (d *History) RecordDeselections(plan cluster.Plan) (graceBegun bool) {
-	graceBegun = d.deselected.Follow(d.plan, plan, d.now.Add(cluster.DeselectionGrace))
+	begun := d.deselected.Follow(d.plan, plan, d.now.Add(cluster.DeselectionGrace))
 	d.plan = plan
-	return graceBegun
+	return slices.ContainsFunc(begun, func(pod netip.Addr) bool { return len(d.routesOfPod[pod]) > 0 })
 }
 
 // DuePods returns the pods whose cluster.DeselectionGrace is over.
