@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -46,31 +47,39 @@ var Calico = &CNI{
 `, lab.NodeName(j))
 	},
 	Daemons: func(c *Cluster, j int, programs string) []Daemon {
-		kubeconfig := filepath.Join(c.dir, "calico-node.kubeconfig")
-		// The plugin reads what Calico's installer puts beside its configuration.
-		script := "cp " + filepath.Join(c.dir, "calico-cni-plugin.kubeconfig") + " /etc/cni/net.d/calico.kubeconfig\n" + calicoScript
-		return []Daemon{{"calico-node", []string{"/usr/bin/env",
-			"PATH=" + programs + ":/usr/sbin:/usr/bin:/sbin:/bin", "KUBECONFIG=" + kubeconfig, "DATASTORE_TYPE=kubernetes",
-			"NODENAME=" + lab.NodeName(j), "IP=autodetect", "CALICO_NETWORKING_BACKEND=vxlan", "CLUSTER_TYPE=k8s,bgp",
-			"FELIX_DEFAULTENDPOINTTOHOSTACTION=ACCEPT", "FELIX_IPV6SUPPORT=false", "FELIX_HEALTHENABLED=true", "CALICO_DISABLE_FILE_LOGGING=true",
-			"CALICO_K8S_NODE_REF=" + lab.NodeName(j), "CALICO_IPV4POOL_IPIP=Never",
-			// Calico would read the pool from kubeadm's ConfigMap, which this cluster lacks.
-			"CALICO_IPV4POOL_CIDR=" + podCIDRs.String(),
-			// The nodes share a subnet, so the manifest's CrossSubnet would never use the tunnel. Always hides a node
-			// address with a wrong prefix length.
-			"CALICO_IPV4POOL_VXLAN=Always",
-			// Outside a pod there is no token to renew. This hides only a rewrite of the plugin's kubeconfig.
-			"CALICO_MANAGE_CNI=false",
-			"bash", "-c", oneLine(script),
-		}}}
+		return calicoNode(c, j, programs, "")
 	},
+}
+
+// calicoNode returns the daemon of node j. It first runs the script prepare.
+func calicoNode(c *Cluster, j int, programs, prepare string) []Daemon {
+	kubeconfig := filepath.Join(c.dir, "calico-node.kubeconfig")
+	// The plugin reads what Calico's installer puts beside its configuration.
+	script := "set -e\n" + notRootCgroup(nodeCgroupV2()) + "\n" + prepare +
+		"cp " + filepath.Join(c.dir, "calico-cni-plugin.kubeconfig") + " /etc/cni/net.d/calico.kubeconfig\n" + calicoScript
+	env := []string{
+		"PATH=" + programs + ":/usr/sbin:/usr/bin:/sbin:/bin", "KUBECONFIG=" + kubeconfig, "DATASTORE_TYPE=kubernetes",
+		"NODENAME=" + lab.NodeName(j), "IP=autodetect", "CALICO_NETWORKING_BACKEND=vxlan", "CLUSTER_TYPE=k8s,bgp",
+		"FELIX_DEFAULTENDPOINTTOHOSTACTION=ACCEPT", "FELIX_IPV6SUPPORT=false", "FELIX_HEALTHENABLED=true", "CALICO_DISABLE_FILE_LOGGING=true",
+		"CALICO_K8S_NODE_REF=" + lab.NodeName(j), "CALICO_IPV4POOL_IPIP=Never",
+		// Calico would read the pool from kubeadm's ConfigMap, which this cluster lacks.
+		"CALICO_IPV4POOL_CIDR=" + podCIDRs.String(),
+		// The nodes share a subnet, so the manifest's CrossSubnet would never use the tunnel. Always hides a node
+		// address with a wrong prefix length.
+		"CALICO_IPV4POOL_VXLAN=Always",
+		// Outside a pod there is no token to renew. This hides only a rewrite of the plugin's kubeconfig.
+		"CALICO_MANAGE_CNI=false",
+		// Felix would mount the machine's root cgroup for its connect-time load balancer, also only to remove it.
+		"CALICO_CGROUP_PATH=" + nodeCgroupV2(),
+	}
+	return []Daemon{{"calico-node", slices.Concat([]string{"/usr/bin/env"}, env, []string{"bash", "-c", oneLine(script)})}}
 }
 
 // calicoScript is what the container calico-node does when it starts.
 const calicoScript = `mkdir -p /var/lib/calico /run/calico
 until calico-node -startup; do sleep 1; done
 until calico-node -allocate-tunnel-addrs -allocate-tunnel-addrs-run-once; do sleep 1; done
-while true; do calico-node -felix; sleep 1; done
+while true; do calico-node -felix || true; sleep 1; done
 `
 
 // oneLine is a script as one of a program's options, which are a line each.
@@ -84,7 +93,11 @@ func CalicoObjects(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, err := os.ReadFile(filepath.Join(source, "manifests", "calico-vxlan.yaml"))
+	return withoutWorkloads(filepath.Join(source, "manifests", "calico-vxlan.yaml"))
+}
+
+func withoutWorkloads(manifest string) (string, error) {
+	text, err := os.ReadFile(manifest)
 	if err != nil {
 		return "", fmt.Errorf("read Calico's manifest: %w", err)
 	}
@@ -103,6 +116,10 @@ func installCalico(ctx context.Context, c *Cluster) error {
 	if err != nil {
 		return err
 	}
+	return applyCalico(ctx, c, objects)
+}
+
+func applyCalico(ctx context.Context, c *Cluster, objects string) error {
 	// The descriptions of its CRDs do not fit the annotation of a client-side apply.
 	if _, err := c.API.Kubectl(ctx, objects, "apply", "--server-side", "-f", "-"); err != nil {
 		return err

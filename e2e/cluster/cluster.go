@@ -72,7 +72,7 @@ func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 	if o.Progress == nil {
 		o.Progress = io.Discard
 	}
-	if err := errors.Join(Equipped(), roomForWatches(cmp.Or(o.Nodes, 3))); err != nil {
+	if err := errors.Join(o.CNI.Missing(), Equipped(), roomForWatches(cmp.Or(o.Nodes, 3))); err != nil {
 		return nil, err
 	}
 	programs, err := Programs(ctx, o.Progress)
@@ -113,6 +113,13 @@ func (c *Cluster) up(ctx context.Context, programs string) error {
 	c.images, c.nodes = append([]string{pod}, c.Options.Images...), make([]*daemon, n)
 	if c.Options.Resolver.IsValid() {
 		image, err := dnsImage(ctx, c.dir, c.Options.Progress)
+		if err != nil {
+			return err
+		}
+		c.images = append(c.images, image)
+	}
+	if c.Options.CNI.Image != nil {
+		image, err := c.Options.CNI.Image(c.dir)
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 
 	"github.com/sallyport/sallyport/e2e/lab"
 )
@@ -12,8 +13,17 @@ import (
 // CNI makes the network of the pods.
 type CNI struct {
 	Name string
+	// SuppliedBy names the environment variable with the directory of its programs, if the user supplies them.
+	SuppliedBy string
+	// NoKubeProxy says that it implements Services itself.
+	NoKubeProxy bool
+	// ForwardsInBPF says that it has BPF programs at the nodes' devices.
+	ForwardsInBPF bool
+	// Image writes the archive of its pods' image into a directory, and returns its path; nil for none.
+	Image func(dir string) (string, error)
 	// Config gives node j's list of plugins, /etc/cni/net.d/10-cluster.conflist. No installer runs, so the file is
-	// there before the first boot. That hides an agent that starts before the CNI is installed.
+	// there before the first boot. That hides an agent that starts before the CNI is installed. nil for a CNI whose
+	// pods install the list.
 	Config func(j int) string
 	// Boot prepares node j each time it boots, before its kubelet runs; nil for nothing.
 	Boot func(l *lab.Lab, j int) error
@@ -25,6 +35,38 @@ type CNI struct {
 	// Daemons of node j, from the folder of its programs, in the order in which they are
 	// started at each boot, after the kubelet; nil for none.
 	Daemons func(c *Cluster, j int, programs string) []Daemon
+}
+
+// Missing returns an error if the user has not supplied the CNI's programs.
+func (c *CNI) Missing() error {
+	if c.SuppliedBy != "" && os.Getenv(c.SuppliedBy) == "" {
+		return fmt.Errorf("%s needs its programs in $%s: see go doc -all ./e2e/cluster", c.Name, c.SuppliedBy)
+	}
+	return nil
+}
+
+// Supplied returns the CNIs that the user can supply, in each mode that is tested.
+func Supplied() []*CNI {
+	return []*CNI{
+		Cilium("Cilium defaults", ""),
+		Cilium("Cilium eBPF", CiliumHostRouting+",egressGateway.enabled=true"),
+		Cilium("Cilium native", CiliumNative),
+		CurrentCalico(CalicoIPTables), CurrentCalico(CalicoNFTables), CurrentCalico(CalicoEBPF),
+	}
+}
+
+// nodeCgroupV2 is where a node's processes see the node's own cgroup of version 2. See node.sh.
+func nodeCgroupV2() string {
+	if onlyCgroupV2() {
+		return cgroupRoot
+	}
+	return version2
+}
+
+// notRootCgroup returns a shell command that exits unless path is a cgroup of version 2 other than the machine's root, which has
+// the inode 1. A BPF program there would affect every process of the machine.
+func notRootCgroup(path string) string {
+	return fmt.Sprintf(`[ "$(stat -fc %%T %[1]s)" = cgroup2fs ] && [ "$(stat -c %%i %[1]s)" != 1 ] || exit 1`, path)
 }
 
 // Daemon is a program that a node runs from its boot on.

@@ -35,7 +35,10 @@ type layer struct {
 }
 
 // command is what an image runs; a pod replaces the arguments.
-type command struct{ entrypoint, arguments []string }
+type command struct {
+	entrypoint, arguments []string
+	path                  string // what the variable PATH begins with
+}
 
 // writeImage writes an archive that `ctr images import` and `docker load` read
 // (github.com/moby/docker-image-spec, v1.2, combined image).
@@ -46,7 +49,7 @@ func writeImage(path, reference string, run command, layers ...layer) error {
 	}
 	config, err := json.Marshal(map[string]any{
 		"architecture": runtime.GOARCH, "os": "linux", "created": "1970-01-01T00:00:00Z",
-		"config": map[string]any{"Entrypoint": run.entrypoint, "Cmd": run.arguments, "Env": []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}},
+		"config": map[string]any{"Entrypoint": run.entrypoint, "Cmd": run.arguments, "Env": []string{"PATH=" + run.path + "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}},
 		"rootfs": map[string]any{"type": "layers", "diff_ids": diffIDs},
 	})
 	if err != nil {
@@ -142,7 +145,7 @@ func podImage(ctx context.Context, dir, compiled string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return image, writeImage(image, PodImage, command{[]string{"/pod"}, []string{"pause"}}, l)
+	return image, writeImage(image, PodImage, command{entrypoint: []string{"/pod"}, arguments: []string{"pause"}}, l)
 }
 
 // goBuild builds a program as the Dockerfile does.

@@ -74,14 +74,19 @@ func (c *Cluster) nodeFiles(j int) error {
 		servers = DNSAddr.String()
 	}
 	files := map[string]string{
-		"etc-containerd/config.toml":        fmt.Sprintf(containerdConfig, PodImage),
-		"etc-cni/net.d/10-cluster.conflist": c.Options.CNI.Config(j),
-		"kubelet.yaml":                      fmt.Sprintf(kubeletConfig, c.kubeletCgroupRoot(j), c.API.CAFile, servers),
-		"proxy.yaml":                        fmt.Sprintf(proxyConfig, proxy, c.Options.ProxyMode, podCIDRs),
-		"kubelet.options":                   lines("--config", filepath.Join(dir, "kubelet.yaml"), "--kubeconfig", kubeconfig),
-		"kube-proxy.options":                lines("--config", filepath.Join(dir, "proxy.yaml")),
-		"hosts":                             lines("127.0.0.1 localhost", "127.0.1.1 "+name), // as Debian's installer writes it
-		"node.sh":                           nodeScript,
+		"etc-containerd/config.toml": fmt.Sprintf(containerdConfig, PodImage),
+		"kubelet.yaml":               fmt.Sprintf(kubeletConfig, c.kubeletCgroupRoot(j), c.API.CAFile, servers),
+		"proxy.yaml":                 fmt.Sprintf(proxyConfig, proxy, c.Options.ProxyMode, podCIDRs),
+		"kubelet.options":            lines("--config", filepath.Join(dir, "kubelet.yaml"), "--kubeconfig", kubeconfig),
+		"kube-proxy.options":         lines("--config", filepath.Join(dir, "proxy.yaml")),
+		"hosts":                      lines("127.0.0.1 localhost", "127.0.1.1 "+name), // as Debian's installer writes it
+		"node.sh":                    nodeScript,
+	}
+	if c.Options.CNI.Config != nil {
+		files["etc-cni/net.d/10-cluster.conflist"] = c.Options.CNI.Config(j)
+	}
+	if c.Options.CNI.NoKubeProxy {
+		files["kube-proxy.program"] = "/bin/true"
 	}
 	var daemons []string
 	if c.Options.CNI.Daemons != nil {

@@ -19,28 +19,13 @@ func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 		t.Skip("it takes five minutes: make test-all AREA=cluster")
 	}
 	w := start(t, cluster.Options{Nodes: 4, Resolver: public})
-	repository, err := filepath.Abs("../..")
-	w.must(err)
-	bin := t.TempDir()
-	for _, name := range []string{"sallyport", "kubectl-sallyport"} {
-		w.must(os.Symlink(filepath.Join(repository, "bin", "sallyport"), filepath.Join(bin, name)))
-	}
-	a := guide.Acceptance{T: t, Page: filepath.Join(repository, "docs", "start", "acceptance.md"), Shell: func(script string) *exec.Cmd {
-		cmd := w.API.Shell("bash", "-c", "PATH="+bin+":$PATH\n"+script)
-		cmd.Dir = repository
-		return cmd
-	}}
+	a := w.acceptance()
 	run := func(commands string) error { _, err := a.Run(commands, nil); return err }
-	outside, err := w.Lab.Namespace(lab.PartnerHost)
-	w.must(err)
-	server := outside.Command("bash", "-c", "PATH="+bin+" exec "+a.Block("outside").Commands)
-	w.must(server.Start())
-	defer func() { _ = server.Process.Kill(); _ = server.Wait() }()
 
 	w.kubectl("label", "node", "n1", "n2", "n3", "egress-gateway=true")
 	w.kubectl("create", "namespace", namespace)
 	w.kubectl("-n", namespace, "create", "secret", "docker-registry", "registry", "--docker-server=registry.example", "--docker-username=u", "--docker-password=p")
-	_, err = w.API.Helm(w.ctx, "install", "sallyport", "../../charts/sallyport", "--namespace", namespace, "--create-namespace", "--wait", "--timeout", "1h",
+	_, err := w.API.Helm(w.ctx, "install", "sallyport", "../../charts/sallyport", "--namespace", namespace, "--create-namespace", "--wait", "--timeout", "1h",
 		"--set", "gateway.vips={192.0.2.10-192.0.2.13}", "--set-string", "gateway.nodeSelector.egress-gateway=true",
 		"--set", "image.repository="+cluster.Repository+",image.tag="+cluster.Tag, "--set", slow, "--set", "image.pullSecrets={registry}")
 	w.must(err)
@@ -75,4 +60,45 @@ func TestTheAcceptanceTestPassesInKubernetes(t *testing.T) {
 	w.must(run(a.Block("cleanup").Commands))
 	leftNothing()
 	w.oneHolder()
+}
+
+// acceptance starts the server of docs/start/acceptance.md, and returns a reader of that page.
+func (w *world) acceptance() guide.Acceptance {
+	w.t.Helper()
+	repository, err := filepath.Abs("../..")
+	w.must(err)
+	bin := w.t.TempDir()
+	for _, name := range []string{"sallyport", "kubectl-sallyport"} {
+		w.must(os.Symlink(filepath.Join(repository, "bin", "sallyport"), filepath.Join(bin, name)))
+	}
+	a := guide.Acceptance{T: w.t, Page: filepath.Join(repository, "docs", "start", "acceptance.md"), Shell: func(script string) *exec.Cmd {
+		nodes := strings.Fields("n1 n2 n3 n4")[:len(w.everyNode())]
+		cmd := w.API.Shell("bash", "-c", "PATH="+bin+":$PATH\n"+strings.Replace(script, "n1 n2 n3 n4", strings.Join(nodes, " "), 1))
+		cmd.Dir = repository
+		return cmd
+	}}
+	outside, err := w.Lab.Namespace(lab.PartnerHost)
+	w.must(err)
+	server := outside.Command("bash", "-c", "PATH="+bin+" exec "+a.Block("outside").Commands)
+	w.must(server.Start())
+	w.t.Cleanup(func() { _ = server.Process.Kill(); _ = server.Wait() })
+	return a
+}
+
+// accepted runs the acceptance test on three nodes, with the options for policies and callbacks. It cuts off one gateway.
+func (w *world) accepted() {
+	w.t.Helper()
+	a := w.acceptance()
+	run := func(commands string) { w.t.Helper(); _, err := a.Run(commands, nil); w.must(err) }
+	// The script's route accepts callbacks only from the address of the server.
+	_, err := w.Lab.Exec(lab.PartnerHost, "sh", "-c", "ip route change $(ip route show default) src "+public.String())
+	w.must(err)
+	options := "--policies --on-partner 'ip netns exec " + w.Lab.Options.Prefix + "-" + lab.PartnerHost + "'"
+	run(strings.TrimSpace(a.Block("nodes").Commands) + " " + options + "\n")
+	if p := a.EveryGateway(); len(p.Passed) != 9 || !p.Pass || p.Healthy != 3 {
+		w.t.Errorf("step 2 shows %+v", p)
+	}
+	w.must(a.CutOff("n1", "n3", func() { w.must(w.Lab.CutOutsideSilently(1)) }))
+	w.must(w.Lab.Restore(1))
+	run(a.Block("cleanup").Commands)
 }

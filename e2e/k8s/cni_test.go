@@ -1,7 +1,7 @@
 package k8s
 
 import (
-	"slices"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -27,12 +27,14 @@ func TestOtherCNIs(t *testing.T) {
 		{cluster.Flannel("host-gw"), "nftables", nil},
 		// Calico's IPAM takes addresses from a pool, and not from each Node's podCIDRs. The chart detects the pool.
 		{cluster.Calico, "iptables", nil},
-		{cluster.Calico, "nftables", []string{"cluster.podCIDRs={10.244.0.0/16}", faster}},
+		{cluster.Calico, "nftables", []string{"cluster.podCIDRs={10.244.0.0/16}"}},
 	} {
 		t.Run(c.cni.Name+", kube-proxy in mode "+c.mode, func(t *testing.T) {
 			t.Parallel()
 			w := start(t, cluster.Options{CNI: c.cni, ProxyMode: c.mode})
-			w.neighbours(append(c.settings, slow)...)
+			w.steers(append(c.settings, slow)...)
+			w.quiet()
+			w.losesHolder()
 			if c.cni == cluster.Calico {
 				if args := w.kubectl("get", "daemonset/sallyport-agent", "-n", namespace, "-o", "jsonpath={..args}"); !strings.Contains(args, "--pod-cidr=10.244.0.0/16") {
 					t.Errorf("the agents do not know Calico's pool: %s", args)
@@ -40,16 +42,55 @@ func TestOtherCNIs(t *testing.T) {
 				w.policies()
 				w.callers()
 			}
+			w.noProblem()
 			w.noLeak()
 			w.oneHolder()
 		})
 	}
 }
 
+// noProblem awaits that no agent and no gateway reports a problem.
+func (w *world) noProblem() {
+	w.t.Helper()
+	for _, j := range w.everyNode() {
+		for _, role := range []lab.Role{lab.Agent, lab.Gateway} {
+			w.await(func() error {
+				s, err := w.status(role, j)
+				if err == nil && len(s.Problems) > 0 {
+					err = fmt.Errorf("the %s of n%d reports %+v", role, j, s.Problems)
+				}
+				return err
+			})
+		}
+	}
+}
+
+// quiet awaits that status reports no problem, and that doctor has no finding. For minutes, doctor rightly reports the packets that
+// Calico has dropped for a policy or after a boot. So call it before those.
+func (w *world) quiet() {
+	w.t.Helper()
+	w.noProblem()
+	w.plugin()
+	w.await(func() error {
+		r, err := w.doctor()
+		if err == nil && len(r.Findings)+len(r.Silent) > 0 {
+			err = fmt.Errorf("doctor finds %+v, and misses %+v", r.Findings, r.Silent)
+		}
+		return err
+	})
+}
+
 // neighbours is what must hold beside programs of others: selected pods are seen as the
 // VIP from their first packet on and through the death of the holder's node, all
 // others as their node. Partners reach pods at the VIP, who see them as they are.
 func (w *world) neighbours(settings ...string) {
+	w.t.Helper()
+	w.steers(settings...)
+	w.losesHolder()
+}
+
+// steers installs the chart, a route and the apps other, shop and bank, and checks their sources and the fast path.
+func (w *world) steers(settings ...string) {
 	w.t.Helper()
 	other := w.deploy(app{name: "other", to: public, connects: 50 * time.Millisecond})
 	w.seen(other, asNode)
@@ -63,11 +104,13 @@ func (w *world) neighbours(settings ...string) {
 		w.seen(a, asVIP)
 	}
 	w.seen(other, asNode)
-	fast := slices.Contains(settings, faster)
-	if fast {
-		w.beside(bank)
-	}
+	w.beside(bank)
+}
 
+// losesHolder cuts the power of the holder's node, and restores it. It needs the apps of steers.
+func (w *world) losesHolder() {
+	w.t.Helper()
+	other, shop, bank := app{name: "other"}, app{name: "shop"}, app{name: "bank"}
 	holder := w.holder(1, 2, 3)
 	rest := w.Lab.Others(holder)
 	calls := w.called(rest...)
@@ -80,9 +123,7 @@ func (w *world) neighbours(settings ...string) {
 			w.seenFrom(p, asVIP)
 		}
 	}
-	if fast {
-		w.beside(bank, holder)
-	}
+	w.beside(bank, holder)
 	for _, p := range w.pods(other) {
 		if p.node != holder {
 			w.seenFrom(p, asNode)

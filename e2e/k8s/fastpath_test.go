@@ -9,13 +9,13 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// faster has established connections of selected pods go beside netfilter.
-const faster = "agent.fastPath=true"
-
 // beside awaits that packets of the app's pods go beside netfilter on each node that is
 // up, and on the holder if it is not a pod's own node, both ways, and that metrics say so.
 func (w *world) beside(a app, down ...int) {
 	w.t.Helper()
+	if w.Options.CNI.ForwardsInBPF { // as docs/reference/fast-path.md says
+		return
+	}
 	up := slices.DeleteFunc(w.everyNode(), func(j int) bool { return slices.Contains(down, j) })
 	holder := w.holder(up...)
 	carried := false

@@ -4,10 +4,13 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -51,12 +54,21 @@ func bin() *cobra.Command {
 
 func up(prefix *string) *cobra.Command {
 	var o cluster.Options
-	var binary string
+	var binary, cni string
 	c := &cobra.Command{Use: "up", Short: "Start a cluster with our image on its nodes, until Ctrl-C", Args: cobra.NoArgs}
 	c.Flags().IntVar(&o.Nodes, "nodes", 3, "number of nodes")
 	c.Flags().StringVar(&o.ProxyMode, "proxy-mode", "iptables", "kube-proxy's: iptables or nftables")
 	c.Flags().StringVar(&binary, "binary", os.Getenv("SALLYPORT_BIN"), "the sallyport program in the image; built where it is not given")
+	supplied := map[string]*cluster.CNI{"bridge": &cluster.Bridge}
+	for _, cni := range cluster.Supplied() {
+		supplied[strings.ToLower(strings.ReplaceAll(cni.Name, " ", "-"))] = cni
+	}
+	names := strings.Join(slices.Sorted(maps.Keys(supplied)), ", ")
+	c.Flags().StringVar(&cni, "cni", "bridge", "one of "+names)
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if o.CNI = supplied[cni]; o.CNI == nil {
+			return fmt.Errorf("--cni %s: give one of %s", cni, names)
+		}
 		dir, err := os.MkdirTemp("", "sallyport-image-")
 		if err != nil {
 			return err

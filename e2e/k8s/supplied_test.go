@@ -1,0 +1,107 @@
+package k8s
+
+import (
+	"fmt"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/sallyport/sallyport/e2e/cluster"
+	"github.com/sallyport/sallyport/e2e/lab"
+)
+
+// TestSuppliedCNIs runs beside the real Cilium and a current Calico, with the values that the chart detects. It skips a CNI whose
+// programs the user has not supplied.
+func TestSuppliedCNIs(t *testing.T) {
+	further := map[string]func(*world){"Cilium eBPF": (*world).migrates, "Calico eBPF": (*world).withoutNATOutgoing}
+	for _, cni := range cluster.Supplied() {
+		t.Run(cni.Name, func(t *testing.T) {
+			if err := cni.Missing(); err != nil {
+				t.Skip(err)
+			}
+			w := start(t, cluster.Options{CNI: cni, Resolver: public})
+			w.steers(slow)
+			w.quiet()
+			w.accepted()
+			w.quiet()
+			w.losesHolder()
+			w.policies()
+			w.noProblem()
+			w.remove(app{name: "shop"})
+			if steps := further[cni.Name]; steps != nil {
+				steps(w)
+			}
+			w.noLeak()
+			w.oneHolder()
+		})
+	}
+}
+
+const ciliumsGateway = `apiVersion: cilium.io/v2
+kind: CiliumEgressGatewayPolicy
+metadata: {name: old}
+spec:
+  selectors: [{podSelector: {matchLabels: {app: old}, matchExpressions: [{key: moved, operator: DoesNotExist}]}}]
+  destinationCIDRs: [%s/32]
+  egressGateway: {nodeSelector: {matchLabels: {kubernetes.io/hostname: n2}}, egressIP: %s}
+`
+
+// migrates moves an app from Cilium's egress gateway to a route, as docs/start/migration.md says. No new connection may be lost.
+func (w *world) migrates() {
+	w.remove(app{name: "bank"})
+	w.kubectl("delete", "egressroute", "payments")
+	oldIP := netip.MustParseAddr("192.0.2.21")
+	asOldIP := func(pod) netip.Addr { return oldIP }
+	_, err := w.Lab.Exec(lab.NodeName(2), "ip", "address", "add", oldIP.String()+"/24", "dev", "eth0")
+	w.must(err)
+	w.apply(fmt.Sprintf(ciliumsGateway, public, oldIP))
+	old := w.deploy(app{name: "old", to: public, connects: 50 * time.Millisecond})
+	w.seen(old, asOldIP)
+
+	since := time.Now()
+	w.route()
+	w.seen(w.deploy(app{name: "early", to: partner, routes: "payments", connects: 50 * time.Millisecond}), asVIP) // on every node
+	w.seen(old, asOldIP)
+	for _, p := range w.pods(old) {
+		if c := w.heardOf(p, since).Connects; c.Lost() > 0 || len(c.Sources()) != 1 {
+			w.t.Errorf("since the route exists, %s has lost %d connections, and was seen as %v", p.name, c.Lost(), c.Sources())
+		}
+	}
+
+	w.kubectl("patch", "deployment", old.name, "--patch",
+		`spec: {template: {metadata: {labels: {moved: "true"}, annotations: {sallyport.dev/egress-routes: payments}}}}`)
+	w.kubectl("rollout", "status", "deployment", old.name, "--timeout=1h")
+	w.seen(old, asVIP)
+	for _, p := range w.pods(old) {
+		r := w.heardOf(p, time.Time{})
+		if c := r.Connects; r.First.Source.Addr() != theVIP || c.Lost() > 0 || len(c.Sources()) != 1 {
+			w.t.Errorf("%s began with %+v, has lost %d connections, and was seen as %v", p.name, r.First, c.Lost(), c.Sources())
+		}
+	}
+}
+
+// withoutNATOutgoing makes Calico's eBPF data plane forward the pods' packets past netfilter. Selected pods must keep the VIP, and
+// must be blocked after an installation that has detected nothing.
+func (w *world) withoutNATOutgoing() {
+	natOutgoing := func(on bool) {
+		w.kubectl("patch", "ippool", "default-ipv4-ippool", "--type=merge", "--patch", fmt.Sprintf("spec: {natOutgoing: %t}", on))
+	}
+	other, bank := app{name: "other"}, app{name: "bank", to: partner, routes: "payments", connects: 50 * time.Millisecond}
+	natOutgoing(false)
+	w.refused(other) // the partner has no route to the pods
+	w.seen(bank, asVIP)
+	w.callers()
+	w.noProblem()
+	w.noLeak()
+
+	natOutgoing(true) // the uninstall's Job must reach the API server
+	w.remove(bank)
+	w.kubectl("delete", "egressroute", "payments")
+	w.uninstall()
+	w.install(slow, "detectPlatform=false")
+	w.route()
+	w.seen(w.deploy(bank), asVIP)
+	natOutgoing(false)
+	w.refused(other)
+	w.refused(bank)
+}
