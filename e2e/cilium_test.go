@@ -75,6 +75,7 @@ type besideCilium struct {
 	*world
 	zone    *lab.Zone
 	learned byte // names so far
+	touched int  // calls of touchView
 }
 
 func newBesideCilium(t *testing.T, mode lab.CiliumMode) *besideCilium {

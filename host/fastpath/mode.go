@@ -1,13 +1,8 @@
 package fastpath
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
-
-	"github.com/vishvananda/netlink"
-
-	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
 // Mode is the value of --fast-path, which lets established connections bypass netfilter by means of BPF programs.
@@ -38,11 +33,3 @@ func (m *Mode) String() string { return string(*m) }
 
 // Type returns "bool", because the flag accepts everything that a boolean flag does.
 func (m *Mode) Type() string { return "bool" }
-
-// CheckHost returns why this host must not use the fast path, or nil if it may.
-func (Mode) CheckHost() error {
-	if _, err := netlink.LinkByName(tunnel.CiliumHost); err == nil {
-		return errors.New("it would bypass Cilium, which has to see every packet of a pod")
-	}
-	return nil
-}

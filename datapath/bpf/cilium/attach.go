@@ -49,13 +49,17 @@ func pinOf(s tc.Site, p tc.Program) string {
 	return fmt.Sprintf("%s-%d-%s", p.Name, s.Index, hookOf(s))
 }
 
+// List implements tc.Hooks. At an egress it omits the fast path's programs. They may come first there, because they send a pod's
+// packet only into the tunnel.
 func (tcxHooks) List(s tc.Site) (ids []ebpf.ProgramID, _ error) {
 	there, err := bpf.Attached(s.Index, hookOf(s))
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range there.Programs {
-		ids = append(ids, p.ID)
+		if !s.Egress || bpf.KindOf(p) != bpf.FastPath {
+			ids = append(ids, p.ID)
+		}
 	}
 	return ids, nil
 }

@@ -54,13 +54,16 @@ type Catcher struct {
 	owners        cluster.Owners // the pod that has each address
 	host          devices        // the node's devices and addresses, as last listed
 	devicesSynced bool           // the last sync of the devices has succeeded
+	ownPrograms   bpf.Known      // see makeKnown
+	linksOfCNI    bpf.Known
 }
 
 // New returns a Catcher, and starts nothing. bpfDir is a directory of a BPF file system. Pods must not reach the tunnel's UDP
 // port, so their packets to it always go to netfilter. secondPort gets the same treatment. It is the port of the VXLAN network
 // for routed and cloud VIPs.
 func New(bpfDir string, t tunnel.Config, secondPort uint16, log *slog.Logger) *Catcher {
-	return &Catcher{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, secondPort: secondPort, log: log}
+	return &Catcher{dir: filepath.Join(bpfDir, "sallyport"), tunnel: t, secondPort: secondPort, log: log,
+		ownPrograms: bpf.Known{}, linksOfCNI: bpf.Known{}}
 }
 
 // Load loads the programs, unless it has done so before. It attaches nothing.
@@ -195,6 +198,9 @@ func (c *Catcher) syncKernel(relist bool) (err error) {
 	if err := c.write(); err != nil {
 		return err
 	}
+	if err := c.makeKnown(); err != nil { // costs only speed
+		c.log.Debug("cannot tell the fast path about the node's BPF programs", "error", err)
+	}
 	if err := errors.Join(c.host.sites.Attach(c.hooks), c.hooks.Prune(c.host.sites)); err != nil {
 		return bpf.Explain(err, oldestKernel, tc.BuildOptions)
 	}
@@ -219,17 +225,26 @@ func (c *Catcher) write() (err error) {
 }
 
 // Run keeps the programs first at every device until the context ends, and leaves them attached. The channel changed reports
-// changes of the devices, and is closed when the context ends. If attaching starts to fail, Run calls failed, and the next
-// Apply returns the error.
-func (c *Catcher) Run(ctx context.Context, changed <-chan struct{}, failed func()) {
+// changes of the devices, and is closed when the context ends. Run calls reapply when PodInterfaces has a new pod. It also
+// does so if attaching starts to fail, and the next Apply returns the error.
+func (c *Catcher) Run(ctx context.Context, changed <-chan struct{}, reapply func()) {
 	var stale atomic.Bool // the devices have changed since Run listed them
+	var seen map[netip.Addr]int
 	loop := reconcile.New("BPF programs", c.log, func(context.Context) error {
+		before := seen
+		seen = c.PodInterfaces()
+		for pod, index := range seen {
+			if before[pod] != index {
+				reapply()
+				break
+			}
+		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		// Do nothing before the first Apply, which sets c.caught. Otherwise sync, with a new list of the devices if they have
-		// changed or the last sync failed. If this sync fails and the last one did not, call failed.
+		// changed or the last sync failed. If this sync fails and the last one did not, call reapply.
 		if wasSynced := c.devicesSynced; c.caught != nil && c.syncKernel(stale.Swap(false) || !wasSynced) != nil && wasSynced {
-			failed()
+			reapply()
 		}
 		return nil
 	})

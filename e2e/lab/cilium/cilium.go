@@ -72,7 +72,7 @@ func (n Node) Start(public netip.Addr) error {
 			if at.EncapType == "ether" {
 				d.L3At = 14
 			}
-			errs = append(errs, objects.Devices.Put(uint32(at.Index), d),
+			errs = append(errs, objects.Nics.Put(uint32(at.Index), d),
 				n.attach(objects.ToNetwork, at.Index, ebpf.AttachTCXEgress), n.attach(objects.FromNetwork, at.Index, ebpf.AttachTCXIngress))
 		}
 	}
@@ -166,7 +166,10 @@ func primary(addrs []netlink.Addr, v6 bool, public netip.Addr) [16]byte {
 
 // attach puts a program after all others, or in the place of its predecessor. Without tcx it is a tc filter of priority 1.
 func (n Node) attach(p *ebpf.Program, index int, at ebpf.AttachType) error {
-	pin := n.pin(fmt.Sprintf("link-%d-%s", index, at))
+	pin := n.pin(fmt.Sprintf("devices/%d/links/%s", index, at))
+	if err := os.MkdirAll(filepath.Dir(pin), 0o700); err != nil {
+		return err
+	}
 	if there, err := link.LoadPinnedLink(pin, nil); err == nil {
 		return errors.Join(there.Update(p), there.Close())
 	}

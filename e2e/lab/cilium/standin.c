@@ -73,7 +73,7 @@ enum { DENY_OUT = 1, DENY_IN = 2, BY_PROXY = 4 };
 	} name SEC(".maps")
 
 MAP(endpoints, HASH, struct addr, struct endpoint, 1024);
-MAP(devices, HASH, __u32, struct device, 16);
+MAP(nics, HASH, __u32, struct device, 16);
 MAP(policy, HASH, struct pair, __u32, 64);
 MAP(services, HASH, struct end, struct end, 64); /* port 0: all ports and protocols */
 MAP(connections, LRU_HASH, struct flow, struct connection, 16384);
@@ -290,7 +290,7 @@ SEC("tc")
 int to_network(struct __sk_buff *skb)
 {
 	__u32 index = skb->ifindex;
-	struct device *d = bpf_map_lookup_elem(&devices, &index);
+	struct device *d = bpf_map_lookup_elem(&nics, &index);
 	struct packet p = {};
 	if (!d || !set.bpf_masquerade || !parse(skb, d->l3_at, &p) || node_of(&p.dst.addr))
 		return TC_ACT_OK;
@@ -312,7 +312,7 @@ SEC("tc")
 int from_network(struct __sk_buff *skb)
 {
 	__u32 index = skb->ifindex;
-	struct device *d = bpf_map_lookup_elem(&devices, &index);
+	struct device *d = bpf_map_lookup_elem(&nics, &index);
 	struct packet p = {};
 	if (!d || !parse(skb, d->l3_at, &p))
 		return TC_ACT_OK;

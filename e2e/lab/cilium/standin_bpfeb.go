@@ -17,10 +17,10 @@ import (
 // Used for safe lookups in a Collection or CollectionSpec.
 const (
 	standinMapConnections  = "connections"
-	standinMapDevices      = "devices"
 	standinMapEndpoints    = "endpoints"
 	standinMapFragments    = "fragments"
 	standinMapMasqueraded  = "masqueraded"
+	standinMapNics         = "nics"
 	standinMapPolicy       = "policy"
 	standinMapServices     = "services"
 	standinProgFromHost    = "from_host"
@@ -87,10 +87,10 @@ type standinProgramSpecs struct {
 // It can be passed ebpf.CollectionSpec.Assign.
 type standinMapSpecs struct {
 	Connections *ebpf.MapSpec `ebpf:"connections"`
-	Devices     *ebpf.MapSpec `ebpf:"devices"`
 	Endpoints   *ebpf.MapSpec `ebpf:"endpoints"`
 	Fragments   *ebpf.MapSpec `ebpf:"fragments"`
 	Masqueraded *ebpf.MapSpec `ebpf:"masqueraded"`
+	Nics        *ebpf.MapSpec `ebpf:"nics"`
 	Policy      *ebpf.MapSpec `ebpf:"policy"`
 	Services    *ebpf.MapSpec `ebpf:"services"`
 }
@@ -123,10 +123,10 @@ func (o *standinObjects) Close() error {
 // It can be passed to loadStandinObjects or ebpf.CollectionSpec.LoadAndAssign.
 type standinMaps struct {
 	Connections *ebpf.Map `ebpf:"connections"`
-	Devices     *ebpf.Map `ebpf:"devices"`
 	Endpoints   *ebpf.Map `ebpf:"endpoints"`
 	Fragments   *ebpf.Map `ebpf:"fragments"`
 	Masqueraded *ebpf.Map `ebpf:"masqueraded"`
+	Nics        *ebpf.Map `ebpf:"nics"`
 	Policy      *ebpf.Map `ebpf:"policy"`
 	Services    *ebpf.Map `ebpf:"services"`
 }
@@ -134,10 +134,10 @@ type standinMaps struct {
 func (m *standinMaps) Close() error {
 	return _StandinClose(
 		m.Connections,
-		m.Devices,
 		m.Endpoints,
 		m.Fragments,
 		m.Masqueraded,
+		m.Nics,
 		m.Policy,
 		m.Services,
 	)

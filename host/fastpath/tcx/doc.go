@@ -23,6 +23,21 @@
 // bpf_fib_lookup can choose another next hop than the kernel does for the packet itself. If that hop is on another interface,
 // the packet takes the slow path.
 //
+// # Beside a CNI's programs
+//
+// Beside Cilium and Calico's eBPF data plane, the programs replace only the way through netfilter. The CNI's programs see every
+// packet of a pod, and every packet that leaves the host:
+//
+//	pod → CNI: policy → NIC: sally_from_cni → CNI: host policy → gateway
+//	pod ← CNI: policy ← cilium_host, or the pod's veth ← NIC: sally_from_wire ← gateway
+//
+// Calico leaves a packet that it would masquerade to the stack, so sally_from_pod follows Calico's program at the veth. Without
+// eBPF host routing Cilium ends the chain there, and the pod's own packets stay on the node's slow path.
+//
+// A wrong order of the programs costs only speed. No decapsulated packet meets another program at the NIC, and a pod's packet
+// proves by its place or by its fwmark that the CNI has seen it. The agent and the gateway restore the order when they check the
+// interfaces. They recognise the CNI's programs by their pinned links: see bpf.KindOf.
+//
 // # Tunnel headers
 //
 // The programs encapsulate and decapsulate packets themselves, and bypass the VXLAN device. Over IPv6 the device still

@@ -54,8 +54,9 @@ type flow struct {
 	Offloaded           uint32   // 1: the connection is on the fast path (open)
 	Interface           uint32   // the pod's host-side interface; 0 until its first packet
 	Ethernet            [14]byte // header for packets to the pod
-	_                   [6]byte
-	PodSeal             uint64    // seal of Interface and Ethernet (home_seal)
+	_                   [2]byte
+	Mark                uint32    // the fwmark of packets to the pod, beside a CNI's programs
+	PodSeal             uint64    // seal of Interface, Ethernet and Mark (home_seal)
 	ReplyLeaseUntil     uint64    // end of the lease for replies (home_until)
 	TunnelLeaseUntil    uint64    // end of the lease for the encapsulated packets (wire_until)
 	Acked               [2]uint32 // TCP acknowledgement numbers of the pod and of the partner

@@ -25,6 +25,7 @@ const (
 	nodeMapSallyStale     = "sally_stale"
 	nodeMapSallyWays      = "sally_ways"
 	nodeMapSallyWires     = "sally_wires"
+	nodeProgSallyFromCni  = "sally_from_cni"
 	nodeProgSallyFromPod  = "sally_from_pod"
 	nodeProgSallyFromTun  = "sally_from_tun"
 	nodeProgSallyFromWire = "sally_from_wire"
@@ -78,6 +79,7 @@ type nodeSpecs struct {
 //
 // It can be passed ebpf.CollectionSpec.Assign.
 type nodeProgramSpecs struct {
+	SallyFromCni  *ebpf.ProgramSpec `ebpf:"sally_from_cni"`
 	SallyFromPod  *ebpf.ProgramSpec `ebpf:"sally_from_pod"`
 	SallyFromTun  *ebpf.ProgramSpec `ebpf:"sally_from_tun"`
 	SallyFromWire *ebpf.ProgramSpec `ebpf:"sally_from_wire"`
@@ -168,6 +170,7 @@ type nodeVariables struct {
 //
 // It can be passed to loadNodeObjects or ebpf.CollectionSpec.LoadAndAssign.
 type nodePrograms struct {
+	SallyFromCni  *ebpf.Program `ebpf:"sally_from_cni"`
 	SallyFromPod  *ebpf.Program `ebpf:"sally_from_pod"`
 	SallyFromTun  *ebpf.Program `ebpf:"sally_from_tun"`
 	SallyFromWire *ebpf.Program `ebpf:"sally_from_wire"`
@@ -178,6 +181,7 @@ type nodePrograms struct {
 
 func (p *nodePrograms) Close() error {
 	return _NodeClose(
+		p.SallyFromCni,
 		p.SallyFromPod,
 		p.SallyFromTun,
 		p.SallyFromWire,

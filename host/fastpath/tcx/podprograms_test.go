@@ -35,7 +35,7 @@ func TestAPodWithOthersProgramsTakesTheSlowPath(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer policy.Close()
-			other, err := attach(policy, at, pod, nil)
+			other, err := attach(policy, at, pod, last)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -71,7 +71,7 @@ func TestOnlyOthersProgramsKeepTheUnderlayFree(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer policy.Close()
-	other, err := attach(policy, ebpf.AttachTCXIngress, p.GatewayConfig().Underlays.All()[0], nil)
+	other, err := attach(policy, ebpf.AttachTCXIngress, p.GatewayConfig().Underlays.All()[0], last)
 	if err != nil {
 		t.Fatal(err)
 	}

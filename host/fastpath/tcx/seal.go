@@ -10,7 +10,7 @@ import (
 // program still reads it (see seal.h).
 type seal uint64
 
-// The programs also write a seal's low 16 bits to the tc_index of the packets that they send, to recognise them later (OURS in
+// The programs also write a seal's low 11 bits to the tc_index of the packets that they send, to recognise them later (OURS in
 // tunnel.h). If an agent and a gateway share a kernel, each one's packets reach the other with that value still set. So their
 // seals must differ, and one bit ensures that.
 const (

@@ -190,8 +190,8 @@ func TestAgentsAndGatewaysNeverShareATCIndex(t *testing.T) {
 		if agent.seal>>16 != twin.seal>>16 {
 			t.Fatalf("the seals %#x and %#x are not from the same random bytes", agent.seal, twin.seal)
 		}
-		if uint16(agent.seal)|1 == uint16(twin.seal)|1 {
-			t.Errorf("the agent and the gateway both have the tc_index %#x", uint16(agent.seal))
+		if uint16(agent.seal<<5) == uint16(twin.seal<<5) {
+			t.Errorf("the agent and the gateway both have the tc_index %#x", uint16(agent.seal<<5))
 		}
 	}
 }

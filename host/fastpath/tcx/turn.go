@@ -61,7 +61,7 @@ func OpenLocalRedirect(device int, mask uint32, vips map[netip.Addr]VIPEndpoint,
 	if err != nil {
 		return nil, fmt.Errorf("load BPF programs: %w", err)
 	}
-	if t.link, err = attach(t.kernel.SallyTurn, ebpf.AttachTCXEgress, device, nil); err != nil {
+	if t.link, err = attach(t.kernel.SallyTurn, ebpf.AttachTCXEgress, device, last); err != nil {
 		return nil, err
 	}
 	return t, t.Apply()

@@ -10,11 +10,10 @@ import (
 func TestAVanishedInterfaceHasNoForeignPrograms(t *testing.T) {
 	netns.Test(t)
 	const loopback, vanished = 1, 4711
-	var own ownPrograms
-	if _, err := own.hasForeign(loopback); err != nil {
+	if _, err := hasForeign(loopback, nil); err != nil {
 		t.Skip("this kernel lists no tcx programs:", err)
 	}
-	if foreign, err := own.hasForeign(vanished); foreign || err != nil {
+	if foreign, err := hasForeign(vanished, nil); foreign || err != nil {
 		t.Errorf("foreign programs: %t, error: %v", foreign, err)
 	}
 }
