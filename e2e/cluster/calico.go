@@ -60,7 +60,7 @@ func calicoNode(c *Cluster, j int, programs, prepare string) []Daemon {
 	env := []string{
 		"PATH=" + programs + ":/usr/sbin:/usr/bin:/sbin:/bin", "KUBECONFIG=" + kubeconfig, "DATASTORE_TYPE=kubernetes",
 		"NODENAME=" + lab.NodeName(j), "IP=autodetect", "CALICO_NETWORKING_BACKEND=vxlan", "CLUSTER_TYPE=k8s,bgp",
-		"FELIX_DEFAULTENDPOINTTOHOSTACTION=ACCEPT", "FELIX_IPV6SUPPORT=false", "FELIX_HEALTHENABLED=true", "CALICO_DISABLE_FILE_LOGGING=true",
+		"FELIX_DEFAULTENDPOINTTOHOSTACTION=ACCEPT", "FELIX_HEALTHENABLED=true", "CALICO_DISABLE_FILE_LOGGING=true",
 		"CALICO_K8S_NODE_REF=" + lab.NodeName(j), "CALICO_IPV4POOL_IPIP=Never",
 		// Calico would read the pool from kubeadm's ConfigMap, which this cluster lacks.
 		"CALICO_IPV4POOL_CIDR=" + podCIDRs.String(),
@@ -71,6 +71,11 @@ func calicoNode(c *Cluster, j int, programs, prepare string) []Daemon {
 		"CALICO_MANAGE_CNI=false",
 		// Felix would mount the machine's root cgroup for its connect-time load balancer, also only to remove it.
 		"CALICO_CGROUP_PATH=" + nodeCgroupV2(),
+	}
+	env = append(env, fmt.Sprintf("FELIX_IPV6SUPPORT=%t", c.Options.CNI.DualStack))
+	if c.Options.CNI.DualStack {
+		env = append(env, "IP6=autodetect", "CALICO_IPV6POOL_CIDR="+lab.TwinRange(podCIDRs).String(), "CALICO_IPV6POOL_VXLAN=Always",
+			"CALICO_IPV6POOL_NAT_OUTGOING=true")
 	}
 	return []Daemon{{"calico-node", slices.Concat([]string{"/usr/bin/env"}, env, []string{"bash", "-c", oneLine(script)})}}
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 )
 
 // CalicoEnv names a directory with Calico 3.32 or later, which the user supplies. It has:
@@ -35,15 +36,17 @@ var felixSettings = map[DataPlane]string{
 	CalicoEBPF:     "bpfEnabled: true, bpfDisableUnprivileged: false", // that sysctl is the machine's
 }
 
-// CurrentCalico is like Calico, with the programs of CalicoEnv.
+// CurrentCalico is like Calico, with the programs of CalicoEnv. The eBPF data plane is dual stack.
 func CurrentCalico(plane DataPlane) *CNI {
 	dir := os.Getenv(CalicoEnv)
 	return &CNI{
-		Name:          "Calico " + string(plane),
-		SuppliedBy:    CalicoEnv,
-		NoKubeProxy:   plane == CalicoEBPF,
-		ForwardsInBPF: plane == CalicoEBPF,
-		Config:        Calico.Config,
+		Name:        "Calico " + string(plane),
+		SuppliedBy:  CalicoEnv,
+		NoKubeProxy: plane == CalicoEBPF,
+		DualStack:   plane == CalicoEBPF,
+		Config: func(j int) string {
+			return strings.Replace(Calico.Config(j), `"calico-ipam"`, fmt.Sprintf(`"calico-ipam", "assign_ipv6": "%t"`, plane == CalicoEBPF), 1)
+		},
 		Programs: func(context.Context, io.Writer) (string, error) {
 			return cached("calico-supplied-"+hash([]string{dir}), func(all string) error {
 				return errors.Join(linkAll(dir, all), linkAll(cniPlugins, all))

@@ -24,20 +24,27 @@ const CiliumEnv = "CILIUM_BIN"
 // Helm values for Cilium's modes other than its defaults.
 const (
 	CiliumHostRouting = "kubeProxyReplacement=true,bpf.masquerade=true"
-	CiliumNative      = CiliumHostRouting + ",routingMode=native,autoDirectNodeRoutes=true,ipv4NativeRoutingCIDR=10.0.0.0/8"
+	CiliumNative      = CiliumHostRouting + ",routingMode=native,autoDirectNodeRoutes=true,ipv4NativeRoutingCIDR=10.0.0.0/8," +
+		"ipv6.enabled=true,ipv6NativeRoutingCIDR=fd00::/104"
 )
+
+// CiliumWithGateway is Cilium with eBPF host routing and its own egress gateway.
+func CiliumWithGateway() *CNI {
+	return Cilium("Cilium eBPF", CiliumHostRouting+",egressGateway.enabled=true")
+}
 
 // Cilium is Cilium from its own chart, with further Helm values, and without Envoy and Hubble. It replaces kube-proxy if the
 // values say so.
 func Cilium(name, values string) *CNI {
 	dir := os.Getenv(CiliumEnv)
 	return &CNI{
-		Name:          name,
-		SuppliedBy:    CiliumEnv,
-		NoKubeProxy:   strings.Contains(values, "kubeProxyReplacement=true"),
-		ForwardsInBPF: true,
-		Image:         ciliumImage,
-		Install:       func(ctx context.Context, c *Cluster) error { return installCilium(ctx, c, dir, values) },
+		Name:        name,
+		SuppliedBy:  CiliumEnv,
+		NoKubeProxy: strings.Contains(values, "kubeProxyReplacement=true"),
+		DualStack:   strings.Contains(values, "ipv6.enabled=true"),
+		EndsAtPod:   !strings.Contains(values, CiliumHostRouting),
+		Image:       ciliumImage,
+		Install:     func(ctx context.Context, c *Cluster) error { return installCilium(ctx, c, dir, values) },
 	}
 }
 

@@ -17,8 +17,10 @@ type CNI struct {
 	SuppliedBy string
 	// NoKubeProxy says that it implements Services itself.
 	NoKubeProxy bool
-	// ForwardsInBPF says that it has BPF programs at the nodes' devices.
-	ForwardsInBPF bool
+	// DualStack says that pods and Nodes also have IPv6 addresses.
+	DualStack bool
+	// EndsAtPod says that its BPF program at a pod hands every packet to netfilter, and lets no later program run.
+	EndsAtPod bool
 	// Image writes the archive of its pods' image into a directory, and returns its path; nil for none.
 	Image func(dir string) (string, error)
 	// Config gives node j's list of plugins, /etc/cni/net.d/10-cluster.conflist. No installer runs, so the file is
@@ -49,7 +51,7 @@ func (c *CNI) Missing() error {
 func Supplied() []*CNI {
 	return []*CNI{
 		Cilium("Cilium defaults", ""),
-		Cilium("Cilium eBPF", CiliumHostRouting+",egressGateway.enabled=true"),
+		CiliumWithGateway(),
 		Cilium("Cilium native", CiliumNative),
 		CurrentCalico(CalicoIPTables), CurrentCalico(CalicoNFTables), CurrentCalico(CalicoEBPF),
 	}

@@ -85,6 +85,9 @@ func (c *Cluster) nodeFiles(j int) error {
 	if c.Options.CNI.Config != nil {
 		files["etc-cni/net.d/10-cluster.conflist"] = c.Options.CNI.Config(j)
 	}
+	if c.Options.CNI.DualStack {
+		files["kubelet.options"] += lines("--node-ip", fmt.Sprintf("%s,%s", lab.OutsideAddr(j), lab.Twin(lab.OutsideAddr(j))))
+	}
 	if c.Options.CNI.NoKubeProxy {
 		files["kube-proxy.program"] = "/bin/true"
 	}

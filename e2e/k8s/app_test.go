@@ -49,7 +49,7 @@ spec:
       containers:
       - name: client
         image: %[4]s
-        args: [client, --to, %[5]s, --echo, %[6]s, --connects, %[7]s, --stream, %[8]s]
+        args: [client, --to, "%[5]s", --echo, %[6]s, --connects, %[7]s, --stream, %[8]s]
         readinessProbe: {tcpSocket: {port: %[9]d}, periodSeconds: 1}
 `
 

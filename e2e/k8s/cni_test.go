@@ -89,6 +89,9 @@ func (w *world) neighbours(settings ...string) {
 	w.losesHolder()
 }
 
+// bankApp has a flow that is busy enough for the fast path.
+var bankApp = app{name: "bank", to: partner, routes: "payments", connects: 50 * time.Millisecond, echo: 5 * time.Millisecond}
+
 // steers installs the chart, a route and the apps other, shop and bank, and checks their sources and the fast path.
 func (w *world) steers(settings ...string) {
 	w.t.Helper()
@@ -98,7 +101,7 @@ func (w *world) steers(settings ...string) {
 	w.route()
 
 	shop := w.deploy(app{name: "shop", to: public, routes: "payments", connects: 50 * time.Millisecond})
-	bank := w.deploy(app{name: "bank", to: partner, routes: "payments", connects: 50 * time.Millisecond, echo: 5 * time.Millisecond})
+	bank := w.deploy(bankApp)
 	for _, a := range []app{shop, bank} {
 		w.first(a, asVIP)
 		w.seen(a, asVIP)

@@ -13,9 +13,6 @@ import (
 // up, and on the holder if it is not a pod's own node, both ways, and that metrics say so.
 func (w *world) beside(a app, down ...int) {
 	w.t.Helper()
-	if w.Options.CNI.ForwardsInBPF { // as docs/reference/fast-path.md says
-		return
-	}
 	up := slices.DeleteFunc(w.everyNode(), func(j int) bool { return slices.Contains(down, j) })
 	holder := w.holder(up...)
 	carried := false
@@ -47,7 +44,8 @@ func (w *world) rises(role lab.Role, j int) {
 		if before == nil {
 			before = now
 		}
-		if now.PacketsOut < before.PacketsOut+100 || now.PacketsIn < before.PacketsIn+100 {
+		onlyReplies := role == lab.Agent && w.Options.CNI.EndsAtPod // as docs/reference/fast-path.md says
+		if now.PacketsOut < before.PacketsOut+100 && !onlyReplies || now.PacketsIn < before.PacketsIn+100 {
 			return fmt.Errorf("in the care of the %s of n%d went beside netfilter: %+v, before %+v", role, j, *now, *before)
 		}
 		_, body, err := w.Lab.Get(w.ctx, role, j, "/metrics")

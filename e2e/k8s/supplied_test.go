@@ -19,8 +19,16 @@ func TestSuppliedCNIs(t *testing.T) {
 			if err := cni.Missing(); err != nil {
 				t.Skip(err)
 			}
-			w := start(t, cluster.Options{CNI: cni, Resolver: public})
-			w.steers(slow)
+			o, settings := cluster.Options{CNI: cni, Resolver: public}, []string{slow}
+			if cni.DualStack {
+				o.VIPs = []netip.Addr{theVIP, lab.Twin(theVIP)}
+				settings = append(settings, fmt.Sprintf("gateway.vips={%s,%s}", theVIP, lab.Twin(theVIP)))
+			}
+			w := start(t, o)
+			w.steers(settings...)
+			if cni.DualStack {
+				w.steersIPv6()
+			}
 			w.quiet()
 			w.accepted()
 			w.quiet()
@@ -35,6 +43,24 @@ func TestSuppliedCNIs(t *testing.T) {
 			w.oneHolder()
 		})
 	}
+}
+
+// steersIPv6 checks the source and the fast path of IPv6, while no other pod uses that path.
+func (w *world) steersIPv6() {
+	w.t.Helper()
+	vip, to := lab.Twin(theVIP), lab.Twin(partner)
+	asIPv6VIP := func(pod) netip.Addr { return vip }
+	w.apply(fmt.Sprintf(`{apiVersion: sallyport.dev/v1alpha1, kind: EgressRoute, metadata: {name: six},
+  spec: {vip: "%s", namespaceSelector: {}, destinations: [{cidr: "%s/128"}]}}`, vip, to))
+	w.kubectl("wait", "egressroute/six", "--for=condition=Programmed", "--timeout=1h")
+	w.remove(app{name: "bank"})
+	six := w.deploy(app{name: "six", to: to, routes: "six", connects: 50 * time.Millisecond, echo: 5 * time.Millisecond})
+	w.first(six, asIPv6VIP)
+	w.seen(six, asIPv6VIP)
+	w.beside(six)
+	w.remove(six)
+	w.kubectl("delete", "egressroute", "six")
+	w.deploy(bankApp)
 }
 
 const ciliumsGateway = `apiVersion: cilium.io/v2

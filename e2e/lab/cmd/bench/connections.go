@@ -118,7 +118,7 @@ func (b *bench) connectionCosts(ctx context.Context) (text string, _ error) {
 			continue
 		}
 		if accountsSoftirqs() {
-			return "", errors.New("this kernel leaves softirqs out of a thread's CPU time: use one without CONFIG_IRQ_TIME_ACCOUNTING")
+			return "", errSoftirqsApart
 		}
 		if err := b.fill(ctx, t); err != nil {
 			return "", err

@@ -22,12 +22,20 @@ type pair struct {
 	from                      *netns.NS
 	to                        netip.AddrPort
 	listener, asker, answerer int
+	stream                    *exchange // the connection of bulk
 }
 
 func (w *world) pair(pod string, to netip.AddrPort) (*pair, error) {
-	from, err1 := w.Namespace(pod)
-	at, err2 := w.Namespace(lab.PartnerHost)
-	if err := errors.Join(err1, err2); err != nil {
+	from, err := w.Namespace(pod)
+	if err != nil {
+		return nil, err
+	}
+	return w.pairFrom(from, to)
+}
+
+func (w *world) pairFrom(from *netns.NS, to netip.AddrPort) (*pair, error) {
+	at, err := w.Namespace(lab.PartnerHost)
+	if err != nil {
 		return nil, err
 	}
 	p := &pair{world: w, from: from, to: to}
@@ -36,10 +44,10 @@ func (w *world) pair(pod string, to netip.AddrPort) (*pair, error) {
 	p.answerer, errs[1] = p.socket(at, unix.SOCK_DGRAM)
 	p.asker, errs[2] = p.socket(from, unix.SOCK_DGRAM)
 	_, addr := sockaddr(to)
-	err := errors.Join(errors.Join(errs[:]...), unix.Bind(p.listener, addr), unix.Listen(p.listener, 8), unix.Bind(p.answerer, addr), unix.Connect(p.asker, addr))
+	err = errors.Join(errors.Join(errs[:]...), unix.Bind(p.listener, addr), unix.Listen(p.listener, 8), unix.Bind(p.answerer, addr), unix.Connect(p.asker, addr))
 	if err != nil {
 		p.close()
-		return nil, fmt.Errorf("open sockets from %s to %s: %w", pod, to, err)
+		return nil, fmt.Errorf("open sockets from %s to %s: %w", from.Name, to, err)
 	}
 	return p, nil
 }
@@ -47,6 +55,9 @@ func (w *world) pair(pod string, to netip.AddrPort) (*pair, error) {
 func (p *pair) close() {
 	for _, fd := range []int{p.listener, p.asker, p.answerer} {
 		_ = unix.Close(fd)
+	}
+	if p.stream != nil {
+		_, _ = unix.Close(p.stream.client), unix.Close(p.stream.server)
 	}
 }
 
@@ -72,7 +83,7 @@ func again(call func() error) (err error) {
 	return err
 }
 
-var scratch = make([]byte, 1<<12)
+var scratch = make([]byte, 1<<16)
 
 // say writes messages of the given sizes at one end, and reads them at the other.
 func say(from, to int, sizes ...int) error {
@@ -118,15 +129,49 @@ type exchange struct {
 	used           float64 // CPU time
 }
 
+func (e *exchange) connect() error {
+	_, addr := sockaddr(e.to)
+	if err := again(func() error { return unix.Connect(e.client, addr) }); err != nil && !errors.Is(err, unix.EISCONN) {
+		return err
+	}
+	return again(func() (err error) { e.server, _, err = unix.Accept4(e.listener, unix.SOCK_CLOEXEC); return err })
+}
+
+// handshake opens a connection and resets it, and returns the CPU time.
+func (p *pair) handshake() (float64, error) {
+	one, err := p.exchanges(1)
+	if err != nil {
+		return 0, err
+	}
+	e, began := one[0], threadTime()
+	err = cmp.Or(unix.SetsockoptLinger(e.client, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1}), e.connect())
+	if err == nil {
+		err = errors.Join(unix.Close(e.client), unix.Close(e.server))
+	}
+	return threadTime() - began, err
+}
+
+// bulk sends as much as TCP makes one packet of, on a connection that lasts, and returns the CPU time.
+func (p *pair) bulk() (float64, error) {
+	if p.stream == nil {
+		one, err := p.exchanges(1)
+		if err == nil {
+			err = one[0].connect()
+		}
+		if err != nil {
+			return 0, err
+		}
+		p.stream = one[0]
+	}
+	began := threadTime()
+	err := say(p.stream.client, p.stream.server, pathLarge)
+	return threadTime() - began, err
+}
+
 // flights are the parts of an exchange, between which a round trip passes.
 var flights = []func(*exchange) error{
 	func(e *exchange) error {
-		_, addr := sockaddr(e.to)
-		if err := again(func() error { return unix.Connect(e.client, addr) }); err != nil && !errors.Is(err, unix.EISCONN) {
-			return err
-		}
-		err := again(func() (err error) { e.server, _, err = unix.Accept4(e.listener, unix.SOCK_CLOEXEC); return err })
-		if err != nil {
+		if err := e.connect(); err != nil {
 			return err
 		}
 		return say(e.client, e.server, 1500) // ClientHello

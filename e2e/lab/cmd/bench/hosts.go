@@ -49,6 +49,8 @@ func threadTime() float64 { return clock(unix.CLOCK_THREAD_CPUTIME_ID) }
 // processTime returns a process's CPU time in seconds (clock_getcpuclockid(3)).
 func processTime(pid int) float64 { return clock(int32(^pid<<3 | 2)) }
 
+var errSoftirqsApart = errors.New("this kernel leaves softirqs out of a thread's CPU time: use one without CONFIG_IRQ_TIME_ACCOUNTING")
+
 // accountsSoftirqs reports whether the kernel keeps the time of interrupts out of threadTime. Only then does
 // /proc/pressure have a file for them.
 func accountsSoftirqs() bool {

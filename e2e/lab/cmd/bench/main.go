@@ -15,6 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/e2e/cluster"
 )
 
 func main() { os.Exit(run()) }
@@ -55,7 +57,7 @@ var sections = []section{
 	{"throughput", "what the packet path carries", (*bench).throughput},
 	{"path", "what a packet and a short connection cost on it, and what unselected pods pay", (*bench).path},
 	{"wires", "what a byte costs the gateway over links that segment and merge by GRO", (*bench).wires},
-	{"cilium", "what steered and unselected pods pay behind the stand-in for Cilium", (*bench).cilium},
+	{"cilium", "the CPU time beside the real Cilium, to its own egress gateway; runs unasked only with $CILIUM_BIN", (*bench).cilium},
 	{"idle", "what the processes use without traffic", (*bench).idle},
 	{"vips", "what thirty idle VIPs cost beside one", (*bench).idleVIPs},
 	{"groups", "a crash and the idle cost with five and nine gateways in groups", (*bench).groups},
@@ -71,7 +73,7 @@ var sections = []section{
 }
 
 // printedOnly are the sections without a table in the document. They run only when they are named.
-var printedOnly = []string{"routed", "quiet", "wires", "cilium", "entries", "crash", "groups", "vips", "blocks", "pairs"}
+var printedOnly = []string{"routed", "quiet", "wires", "entries", "crash", "groups", "vips", "blocks", "pairs"}
 
 func newCommand() *cobra.Command {
 	b := &bench{}
@@ -141,6 +143,9 @@ func (b *bench) run(ctx context.Context, wanted []string) error {
 	var errs []error
 	for _, s := range sections {
 		byDefault := len(wanted) == 0 && !slices.Contains(printedOnly, s.name)
+		if s.name == "cilium" && cluster.CiliumWithGateway().Missing() != nil {
+			byDefault = false
+		}
 		if (!byDefault && !slices.Contains(wanted, s.name)) || ctx.Err() != nil {
 			continue
 		}
