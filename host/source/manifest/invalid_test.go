@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/source/objects"
 )
 
@@ -53,5 +54,22 @@ func TestARouteWithAnOddHeaderIsUsedOrFailsClosed(t *testing.T) {
 		if len(snap.Routes)+len(snap.Invalid) != 1 || (len(snap.Routes) == 1) != valid || (len(snap.Problems) == 0) != valid {
 			t.Errorf("%s gives %d routes and %d that block, with the problems %v", header, len(snap.Routes), len(snap.Invalid), snap.Problems)
 		}
+	}
+}
+
+func TestARouteWhoseNameIsTakenBlocksItsPods(t *testing.T) {
+	const route = `{apiVersion: sallyport.dev/v1alpha1, kind: EgressRoute, metadata: {name: bank},
+  spec: {vip: 192.0.2.10, namespaceSelector: {}, podSelector: {matchLabels: {app: %s}}, destinations: [{cidr: %s}]}}`
+	const pod = `{apiVersion: v1, kind: Pod, metadata: {name: b, namespace: shop, labels: {app: b}}, spec: {nodeName: n1}, status: {podIP: 10.244.1.10}}`
+	s := newStore()
+	s.put("a.yaml", parse("a.yaml", fmt.Appendf(nil, route, "a", "203.0.113.0/24"), objects.NewIntern()))
+	s.put("b.yaml", parse("b.yaml", fmt.Appendf(nil, route, "b", "198.51.100.0/24"), objects.NewIntern()))
+	s.put("pod.yaml", parse("pod.yaml", []byte(pod), objects.NewIntern()))
+	plan := cluster.DeletedRoutes{}.WithBlockingRoutes(&cluster.Builder{}, s.snapshot(), cluster.Plan{})
+	if len(plan.Pods) != 1 {
+		t.Fatalf("the plan has the pods %+v, want b", plan.Pods)
+	}
+	if r := plan.Routes[plan.Pods[0].Routes[0]]; !r.BlocksOnly || r.Destinations[0].CIDR.String() != "198.51.100.0/24" {
+		t.Errorf("b has the route %+v", r)
 	}
 }

@@ -210,6 +210,7 @@ func (s *store) snapshot() cluster.Snapshot {
 						Message: fmt.Sprintf("is also in %s, which is used: remove one of the two, or give it a name of its own", describeLocation(first)),
 						Note:    inOtherCluster, // a duplicate in another cluster does not fail `sallyport check`
 					})
+					snap.Invalid = append(snap.Invalid, blockedBy(o)...)
 					continue
 				}
 			}
@@ -237,6 +238,16 @@ func (s *store) snapshot() cluster.Snapshot {
 	}
 	snap.Problems = cluster.SortProblems(snap.Problems)
 	return snap
+}
+
+// blockedBy returns what a duplicate blocks. The pods of an unused route would otherwise reach its CIDRs from the node's IP.
+func blockedBy(duplicate object) []cluster.InvalidRoute {
+	r, isRoute := duplicate.value.(*cluster.Route)
+	if !isRoute || r.FailOpen || r.PodSelector == nil {
+		return nil
+	}
+	cidrs := slices.DeleteFunc(slices.Clone(r.Destinations), func(d cluster.Destination) bool { return d.Host != "" })
+	return []cluster.InvalidRoute{{Name: r.Name + " (duplicate)", NamespaceSelector: r.NamespaceSelector, PodSelector: *r.PodSelector, Destinations: cidrs}}
 }
 
 // locations returns where each object in use was read.

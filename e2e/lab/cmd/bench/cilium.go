@@ -92,6 +92,9 @@ func (b *bench) cilium(ctx context.Context) (_ string, err error) {
 	if err := r.awaitFastPath(ctx, own); err != nil {
 		return "", err
 	}
+	if _, err := c.Lab.Exec(lab.NodeName(plainNode), "sh", "-c", "nft '"+tracking+"'\n"+onlyWantedEvents); err != nil { // see asSeparateHosts
+		return "", err
+	}
 	toCilium, err1 := b.rivalRatios(ctx, own, cilium)
 	toOutside, err2 := b.rivalRatios(ctx, own, outside)
 	ownProcesses, err3 := r.processTime(ctx, own, "sallyport")
