@@ -111,6 +111,10 @@ func (b *builder) chooseSource() nf.Chain {
 	return nf.Chain{Name: "source", Hook: nf.PostroutingNAT, Early: true, Rules: slices.Concat(
 		b.demandProofOfLife(), b.callbackRules.keepSource,
 		b.withVIPs(
+			nf.Rule{
+				Match: nf.Match{Zone: b.cfg.Zone, NotOut: b.device, Protocol: b.tcp, SYN: true}, Action: nf.MuteStates{},
+				Why: "the SYN-ACK needs no event",
+			},
 			nf.Rule{Match: nf.Match{Zone: b.cfg.Zone, NotOut: b.device}, Action: byConnMark},
 			nf.Rule{Match: nf.Match{In: b.device, NotOut: b.device}, Action: byConnMark, Why: "the host has chosen another zone"},
 		),

@@ -56,7 +56,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 		// to partners.
 		Chains: slices.Concat(
 			[]nf.Chain{b.outerPacket(), b.innerPacket(), b.input(healthIn), b.output(healthOut, ownAddressOutput), b.forward(), b.chooseSource()},
-			[]nf.Chain{{Name: countRoute.Chain, Rules: []nf.Rule{{Action: b.countByRoute}}}},
+			[]nf.Chain{{Name: countRoute.Chain, Rules: []nf.Rule{{Action: b.countByRoute}, {Match: nf.Match{Protocol: b.tcp}, Action: nf.ReportEnd{}}}}},
 			b.replies(),
 			b.callbackRules.chains, b.agentPortRules.chains, b.blocks.chains, vipChains, ownAddressChains, b.closedPorts.chains,
 			outwardChains(cfg, v6, vips), restrictions, bandwidthChains(cfg, plan, b.marks),

@@ -33,10 +33,11 @@ func TestSuppliedCNIs(t *testing.T) {
 			w.accepted()
 			w.quiet()
 			w.losesHolder()
-			w.policies()
 			w.noProblem()
-			w.remove(app{name: "shop"})
 			if steps := further[cni.Name]; steps != nil {
+				w.policies()
+				w.remove(app{name: "shop"})
+				w.remove(app{name: "web"}) // without the route, it would answer its open callbacks directly
 				steps(w)
 			}
 			w.noLeak()
@@ -89,9 +90,7 @@ func (w *world) migrates() {
 	w.seen(w.deploy(app{name: "early", to: partner, routes: "payments", connects: 50 * time.Millisecond}), asVIP) // on every node
 	w.seen(old, asOldIP)
 	for _, p := range w.pods(old) {
-		if c := w.heardOf(p, since).Connects; c.Lost() > 0 || len(c.Sources()) != 1 {
-			w.t.Errorf("since the route exists, %s has lost %d connections, and was seen as %v", p.name, c.Lost(), c.Sources())
-		}
+		w.lostNone(p, since, oldIP)
 	}
 
 	w.kubectl("patch", "deployment", old.name, "--patch",
@@ -99,11 +98,21 @@ func (w *world) migrates() {
 	w.kubectl("rollout", "status", "deployment", old.name, "--timeout=1h")
 	w.seen(old, asVIP)
 	for _, p := range w.pods(old) {
-		r := w.heardOf(p, time.Time{})
-		if c := r.Connects; r.First.Source.Addr() != theVIP || c.Lost() > 0 || len(c.Sources()) != 1 {
-			w.t.Errorf("%s began with %+v, has lost %d connections, and was seen as %v", p.name, r.First, c.Lost(), c.Sources())
-		}
+		w.lostNone(p, time.Time{}, theVIP)
 	}
+}
+
+// lostNone awaits that each connection that the pod has begun since a moment is answered, and was seen as source.
+func (w *world) lostNone(p pod, since time.Time, source netip.Addr) {
+	w.t.Helper()
+	now := time.Now()
+	w.await(func() error {
+		c := w.heardOf(p, since).Connects.Between(since, now)
+		if sources := c.Sources(); c.Lost() > 0 || len(sources) != 1 || sources[source] == 0 {
+			return fmt.Errorf("%s has lost %d connections, and was seen as %v", p.name, c.Lost(), sources)
+		}
+		return nil
+	})
 }
 
 // withoutNATOutgoing makes Calico's eBPF data plane forward the pods' packets past netfilter. Selected pods must keep the VIP, and

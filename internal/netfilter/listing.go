@@ -266,6 +266,10 @@ func actionText(a Action) string {
 		return "keep destination"
 	case Masquerade:
 		return "masquerade"
+	case MuteStates:
+		return "mute states"
+	case ReportEnd:
+		return "report the end"
 	case ClampMSS:
 		return "clamp mss"
 	case Classify:

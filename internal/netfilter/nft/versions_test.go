@@ -75,6 +75,8 @@ func everything(v6 bool) nf.Table {
 			}},
 			{Name: "forward", Hook: nf.ForwardFilter, Rules: []nf.Rule{
 				{Match: nf.Match{Protocol: tcps, Out: "eth0"}, Action: nf.ClampMSS{}},
+				{Action: nf.MuteStates{}},
+				{Match: nf.Match{Protocol: tcps}, Action: nf.ReportEnd{}},
 				{Match: nf.Match{Protocol: tcps, NotOut: "eth0"}, Action: nf.Reset{}},
 				{Match: nf.Match{Protocol: append(nf.ICMP(v6), "sctp")}, Action: nf.Reject{}},
 			}},

@@ -53,6 +53,7 @@ var (
 	ConnState     = conntrack(expr.CtKeySTATE, numberType)
 	ConnStatus    = conntrack(expr.CtKeySTATUS, numberType)
 	ConnDirection = conntrack(expr.CtKeyDIRECTION, bytesType(1))
+	ConnEvents    = conntrack(expr.CtKeyEVENTMASK, numberType)
 	ConnZone      = conntrack(expr.CtKeyZONE, bytesType(2))
 	ConnProtocol  = conntrack(expr.CtKeyPROTOCOL, ProtocolType).withTypeof(typeofData(ctExpression, unix.NFT_CT_PROTOCOL, math.MaxUint32))
 
