@@ -39,7 +39,7 @@ func (c *besideCilium) takesTheFastPath() {
 	c.passesBeside(1)
 	if !c.Options.Cilium.HostRouting() { // Cilium hands each packet of the pod to netfilter
 		c.await(func() error {
-			if f := c.beside(2); f.PacketsIn < enough {
+			if f := c.beside(2); f.PacketsIn < enough || f.Flows == 0 {
 				return fmt.Errorf("the replies pass netfilter: %+v", f)
 			}
 			return nil

@@ -375,7 +375,7 @@ func TestFlowsAreCounted(t *testing.T) {
 		p.put(t, k, pod, func(*flow) {})
 	}
 	for i, old := range []func(*flow){
-		func(f *flow) { f.LeaseUntil = 1 }, func(f *flow) { f.Offloaded = 0 }, func(f *flow) { f.Interface = 0 },
+		func(f *flow) { f.LeaseUntil, f.ReplyLeaseUntil = 1, 1 }, func(f *flow) { f.Offloaded = 0 }, func(f *flow) { f.Interface = 0 },
 	} {
 		k := aFlow
 		k.Protocol = uint32(i)
