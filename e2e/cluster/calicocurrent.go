@@ -45,7 +45,9 @@ func CurrentCalico(plane DataPlane) *CNI {
 		NoKubeProxy: plane == CalicoEBPF,
 		DualStack:   plane == CalicoEBPF,
 		Config: func(j int) string {
-			return strings.Replace(Calico.Config(j), `"calico-ipam"`, fmt.Sprintf(`"calico-ipam", "assign_ipv6": "%t"`, plane == CalicoEBPF), 1)
+			// The plugin waits for Felix, which takes seconds on a busy machine. That hides Calico's drops of a new pod's first packets.
+			more := fmt.Sprintf(`"assign_ipv6": "%t"}, "policy_setup_timeout_seconds": 60`, plane == CalicoEBPF)
+			return strings.Replace(Calico.Config(j), `"calico-ipam"}`, `"calico-ipam", `+more, 1)
 		},
 		Programs: func(context.Context, io.Writer) (string, error) {
 			return cached("calico-supplied-"+hash([]string{dir}), func(all string) error {

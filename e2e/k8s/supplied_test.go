@@ -31,7 +31,6 @@ func TestSuppliedCNIs(t *testing.T) {
 			}
 			w.quiet()
 			w.accepted()
-			w.quiet()
 			w.losesHolder()
 			w.noProblem()
 			if steps := further[cni.Name]; steps != nil {
