@@ -11,7 +11,7 @@ import (
 )
 
 // TestSuppliedCNIs runs beside the real Cilium and a current Calico, with the values that the chart detects. It skips a CNI whose
-// programs the user has not supplied.
+// programs the user has not supplied. With -short it ends after the acceptance test.
 func TestSuppliedCNIs(t *testing.T) {
 	further := map[string]func(*world){"Cilium eBPF": (*world).migrates, "Calico eBPF": (*world).withoutNATOutgoing}
 	for _, cni := range cluster.Supplied() {
@@ -31,9 +31,11 @@ func TestSuppliedCNIs(t *testing.T) {
 			}
 			w.quiet()
 			w.accepted()
-			w.losesHolder()
+			if !testing.Short() {
+				w.losesHolder()
+			}
 			w.noProblem()
-			if steps := further[cni.Name]; steps != nil {
+			if steps := further[cni.Name]; steps != nil && !testing.Short() {
 				w.policies()
 				w.remove(app{name: "shop"})
 				w.remove(app{name: "web"}) // without the route, it would answer its open callbacks directly
