@@ -38,7 +38,6 @@ func TestSuppliedCNIs(t *testing.T) {
 			if steps := further[cni.Name]; steps != nil && !testing.Short() {
 				w.policies()
 				w.remove(app{name: "shop"})
-				w.remove(app{name: "web"}) // without the route, it would answer its open callbacks directly
 				steps(w)
 			}
 			w.noLeak()
@@ -76,8 +75,7 @@ spec:
 
 // migrates moves an app from Cilium's egress gateway to a route, as docs/start/migration.md says. No new connection may be lost.
 func (w *world) migrates() {
-	w.remove(app{name: "bank"})
-	w.kubectl("delete", "egressroute", "payments")
+	w.deletePayments()
 	oldIP := netip.MustParseAddr("192.0.2.21")
 	asOldIP := func(pod) netip.Addr { return oldIP }
 	_, err := w.Lab.Exec(lab.NodeName(2), "ip", "address", "add", oldIP.String()+"/24", "dev", "eth0")
@@ -101,6 +99,13 @@ func (w *world) migrates() {
 	for _, p := range w.pods(old) {
 		w.lostNone(p, time.Time{}, theVIP)
 	}
+}
+
+// deletePayments deletes the route after its apps. Without the route, web would answer its open callbacks directly.
+func (w *world) deletePayments() {
+	w.remove(app{name: "bank"})
+	w.remove(app{name: "web"})
+	w.kubectl("delete", "egressroute", "payments")
 }
 
 // lostNone awaits that each connection that the pod has begun since a moment is answered, and was seen as source.
@@ -131,8 +136,7 @@ func (w *world) withoutNATOutgoing() {
 	w.noLeak()
 
 	natOutgoing(true) // the uninstall's Job must reach the API server
-	w.remove(bank)
-	w.kubectl("delete", "egressroute", "payments")
+	w.deletePayments()
 	w.uninstall()
 	w.install(slow, "detectPlatform=false")
 	w.route()
