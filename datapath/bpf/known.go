@@ -39,21 +39,23 @@ func (n Name) socket() *net.UnixAddr {
 	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprint(string(n.Kind), n.ID)}
 }
 
-// boundHere has the names that this process has bound, which spares it a system call for each question.
-var boundHere sync.Map
+// seenNames has the names that this process has bound, which spares it a system call for each question. It also has those that
+// another process has bound, because pinned programs outlive an agent. The kernel does not reuse an ID soon.
+var seenNames sync.Map
 
 // KindOf returns what a running process of this host knows a program to be.
 func KindOf(p link.AttachedProgram) Kind {
 	linkID, _ := p.LinkID()
 	names := []Name{{FastPath, uint32(p.ID)}, {Catching, uint32(p.ID)}, {OfCilium, uint32(linkID)}, {OfCalico, uint32(linkID)}}
 	for _, n := range names {
-		if _, is := boundHere.Load(n); is {
+		if _, is := seenNames.Load(n); is {
 			return n.Kind
 		}
 	}
 	for _, n := range names {
 		if c, err := net.DialUnix("unixgram", nil, n.socket()); err == nil {
 			_ = c.Close()
+			seenNames.Store(n, nil)
 			return n.Kind
 		}
 	}
@@ -73,7 +75,7 @@ func (known Known) Add(n Name) error {
 		return fmt.Errorf("name a socket after a BPF program: %w", err)
 	}
 	known[n] = c
-	boundHere.Store(n, nil)
+	seenNames.Store(n, nil)
 	return nil
 }
 
@@ -97,7 +99,7 @@ func (known Known) Keep(names map[Name]bool) error {
 	var errs []error
 	for n, c := range known {
 		if !names[n] {
-			boundHere.Delete(n)
+			seenNames.Delete(n)
 			errs = append(errs, c.Close())
 			delete(known, n)
 		}

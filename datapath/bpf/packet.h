@@ -65,7 +65,7 @@ struct packet {
 	/* For the arguments of one helper call, which must stay off the stack: see scratch.h. */
 	__u32 index;
 	struct bpf_fib_lookup route IN_WORDS;
-	__u64 room[17];
+	__u64 room[18];
 };
 
 /* Returns the room as a pointer to the type. It has stale bytes, and lasts until the next ROOM. */

@@ -54,9 +54,8 @@ type flow struct {
 	Offloaded           uint32   // 1: the connection is on the fast path (open)
 	Interface           uint32   // the pod's host-side interface; 0 until its first packet
 	Ethernet            [14]byte // header for packets to the pod
-	_                   [2]byte
-	Mark                uint32    // the fwmark of packets to the pod, beside a CNI's programs
-	PodSeal             uint64    // seal of Interface, Ethernet and Mark (home_seal)
+	_                   [6]byte
+	PodSeal             uint64    // seal of Interface and Ethernet (home_seal)
 	ReplyLeaseUntil     uint64    // end of the lease for replies (home_until)
 	TunnelLeaseUntil    uint64    // end of the lease for the encapsulated packets (wire_until)
 	Acked               [2]uint32 // TCP acknowledgement numbers of the pod and of the partner
@@ -80,16 +79,17 @@ type half struct {
 	Acked                     uint32   // TCP acknowledgement number
 	MaxSize                   uint32   // the largest packet that the lease allows (largest)
 	Hop                       hop
+	_                         uint32
 }
 
 // vipAtEndpoint is the map's value for a local tunnel endpoint: the VIP that it belongs to, and the interface on which nodes
 // reach it (0: any underlay interface). It mirrors struct inside of gateway.c.
 type vipAtEndpoint struct{ VIPIndex, Interface uint32 }
 
-// hop records the TOS, TTL and priority that the slow path saw for one direction of a flow. It mirrors struct hop of hop.h.
+// hop records the TOS, TTL, priority and fwmark that the slow path saw for one direction of a flow. It mirrors struct hop of hop.h.
 type hop struct {
 	TOS, TTL, DSCP, _ uint8
-	Priority          uint32
+	Priority, Mark    uint32
 }
 
 // ofHalf returns the value for a half's Seal. It covers the key, and the fields from RemoteEnd to Interface (bytes 8 to 72). The

@@ -83,6 +83,19 @@ func TestCalicosProgramsAreForeignToAFastPathWithoutCalico(t *testing.T) {
 	}
 }
 
+func TestCalicoGetsTheFwmarkOfTheSlowPath(t *testing.T) {
+	p, pod := openBesideCalico(t)
+	const seen, established = 0x01000000, 0x08000000
+	p.put(t, aFlow, pod, func(f *flow) { f.Out.Mark = established })
+	ctx, after := make([]byte, 192), make([]byte, 192) // struct __sk_buff
+	binary.NativeEndian.PutUint32(ctx[8:], seen)
+	binary.NativeEndian.PutUint32(ctx[40:], uint32(pod))
+	_, err := p.podPrograms.out.Run(&ebpf.RunOptions{Data: packet(change{}), Context: ctx, ContextOut: after})
+	if mark := binary.NativeEndian.Uint32(after[8:]); err != nil || mark != established {
+		t.Errorf("the packet leaves with the fwmark %#x, %v", mark, err)
+	}
+}
+
 func TestOnlyAPacketThatCalicoHasSeenIsTaken(t *testing.T) {
 	p, pod := openBesideCalico(t)
 	p.put(t, aFlow, pod, func(*flow) {})
