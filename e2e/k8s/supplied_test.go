@@ -30,6 +30,9 @@ func TestSuppliedCNIs(t *testing.T) {
 				w.steersIPv6()
 			}
 			w.quiet()
+			if testing.Short() { // their traffic alone fills two CPUs
+				w.kubectl("delete", "deployment", "other", "shop", "bank")
+			}
 			w.accepted()
 			if !testing.Short() {
 				w.losesHolder()
