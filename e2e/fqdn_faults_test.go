@@ -247,3 +247,28 @@ func TestAPoolResolvesNamesAlthoughItsFirstVIPHasNoHolder(t *testing.T) {
 	resolves("vacant.pay.example")
 	w.noLeak()
 }
+
+// With Calico's overlay, a gateway asks the cluster's DNS from an address of the pods' pool.
+func TestAHolderInThePodsPoolResolvesWildcards(t *testing.T) {
+	t.Parallel()
+	server := netip.MustParseAddr("10.244.2.53")
+	w := newWorld(t, lab.Options{
+		Nodes: 2, GatewayNodes: []int{1}, AgentArgs: wideRanges, Env: []string{"SALLYPORT_NAMES_SERVER=" + server.String()},
+	})
+	z := lab.NewZone()
+	t.Cleanup(z.Close)
+	z.Set("eu1.pay.example", lab.PublicAddr.String())
+	w.dnsPod(z, 2)
+	for j, other := range map[int]int{1: 2, 2: 1} {
+		w.sh(lab.NodeName(j), "ip link add vxlan.calico up type vxlan id 4096 dstport 4789 remote %s", w.NodeIP(other))
+		w.sh(lab.NodeName(j), "ip address add 10.244.200.%d/24 dev vxlan.calico", j)
+	}
+	w.sh("n1", "ip route add %s via 10.244.200.2", server)
+	w.must(w.Manifests.WriteRoute("payments", byHost))
+	w.begin()
+	w.await(func() error {
+		_, err := netip.ParseAddr(w.resolverAt(selected(1), "udp", server).lossy().addresses("eu1.pay.example"))
+		return err
+	})
+	w.seenEventually(selected(1), lab.PublicAddr, theVIP)
+}

@@ -24,6 +24,10 @@ const (
 	questionAt = 8 + 12
 )
 
+// calicoOverlays lead to other nodes. With Calico, an unknown pod may have any address of the pool, and so has each node's end
+// of these tunnels. A response to the holder's own query must not wait for the agent, which is waiting for the holder.
+var calicoOverlays = []string{"vxlan.calico", "vxlan-v6.calico", "tunl0", "wireguard.cali", "wg-v6.cali"}
+
 // Responses builds the nftables rules that hand DNS responses to the node's agent, if they go to a pod with FQDN destinations.
 // The agent inspects each response, so that the pod gets only addresses that the rules send through the VIP.
 //
@@ -70,6 +74,9 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 		// Any other known pod has no FQDN destinations.
 		{Match: nf.Match{DstSet: knownPodSet}, Action: nf.Return{}},
 	}}
+	for _, overlay := range calicoOverlays {
+		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{Out: overlay}, Action: nf.Return{}})
+	}
 	for _, pods := range unknownPods.Ranges {
 		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet"})
 	}
