@@ -194,6 +194,7 @@ if [[ $policies ]]; then
 	apply <<<"{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {}, policyTypes: [Egress]}}"
 	eventually "a policy that denies egress still denies" is_blocked seen "$one"
 	k delete networkpolicy deny >/dev/null
+	for pod in $(pods selected); do eventually "a pod on $(node_of "$pod") uses the VIP again without the policy" is_vip seen "$pod"; done
 fi
 
 if [[ $keep ]] && ((!failed)); then
