@@ -91,43 +91,60 @@ func TestStandbysWithLateViewsGetTheConnectionsOfAReusedAddress(t *testing.T) {
 	w.hearsThePartner(idle)
 }
 
-// A standby counts as in sync for two seconds after it has deleted a connection, because the holder usually deletes it too.
+// A standby asks for a connection again only two seconds after it has deleted it, because the holder usually deletes it too.
 func TestANewHolderRestoresWhatItHasJustDeleted(t *testing.T) {
 	w, dirs := startWithOwnDirectories(t)
+	pod := selected(4)
+	for attempt := range 5 { // on a slow machine, the snapshot may come before the handover
+		next := fmt.Sprint("next-", attempt)
+		if w.handOverToALateStandby(dirs, pod, next) {
+			return
+		}
+		pod = next
+	}
+	t.Error("each time, a snapshot has brought the connection back before the handover")
+}
+
+// handOverToALateStandby gives a pod's address to a new pod, and hands over to a standby that has just deleted the new pod's
+// connection. It reports whether the standby got the connection back without a snapshot.
+func (w *world) handOverToALateStandby(dirs map[int]string, from, to string) (restored bool) {
+	t := w.t
 	holder := w.holder()
 	late, other := otherGateways(holder)
-	old, err := w.Pod(selected(4))
+	old, err := w.Pod(from)
 	w.must(err)
 	has := func(j int) bool { return strings.Contains(fmt.Sprint(w.kept(j)), old.Addr.String()+":") }
 	w.seenEventually(old.Name, partner, theVIP)
 	w.openWaiting([]string{old.Name}, partner)
+	w.inStep(holder, late, other)
 	w.must(w.RemovePod(old.Name))
-	_, err = w.AddPod(lab.PodSpec{Name: "next", Node: 4, Addr: old.Addr, Annotations: old.Annotations})
+	_, err = w.AddPod(lab.PodSpec{Name: to, Node: 4, Addr: old.Addr, Annotations: old.Annotations})
 	w.must(err)
 	replacePod := func(j int) {
-		w.deliverPod("next", dirs[j])
+		w.deliverPod(to, dirs[j])
 		w.deliverPod(old.Name, dirs[j])
 	}
 	replacePod(holder)
 	replacePod(other)
 	await.True(t, "the old pod's connection has ended", func() bool { return !has(holder) })
 	await.True(t, "the agent steers the new pod", func() bool {
-		said, _ := w.Exec("n4", binary, "trace", "default/next", partner.String()+":443")
+		said, _ := w.Exec("n4", binary, "trace", "default/"+to, partner.String()+":443")
 		return strings.Contains(said, "route payments") || strings.Contains(said, theVIP.String())
 	})
-	w.seenEventually("next", partner, theVIP)
-	idle := w.openWaiting([]string{"next"}, partner)
+	w.seenEventually(to, partner, theVIP)
+	idle := w.openWaiting([]string{to}, partner)
 	await.True(t, "the late standby has the new connection", func() bool { return has(late) })
 	snapshots := func() uint64 { return w.status(lab.Gateway, holder).VIPs[0].Replication.Snapshots }
 	before := snapshots()
 	replacePod(late)
-	// On a slow machine, the standby may already have asked for the connection again.
 	await.True(t, "the late standby has deleted it", func() bool { return !has(late) || snapshots() > before })
 	w.await(func() error {
 		_, err := w.handOver(holder, "--to", lab.NodeName(late))
 		return err
 	})
 	w.awaitHolder(late)
+	restored = snapshots() == before
 	await.True(t, "the new holder has the connection", func() bool { return has(late) })
 	w.hearsThePartner(idle)
+	return restored
 }

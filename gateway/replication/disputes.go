@@ -31,7 +31,7 @@ type disputes struct {
 	// yielded is true once a disputed flow has been written after all. The holder's view may have been the older one.
 	yielded bool
 
-	gap atomic.Uint64 // the flows.Gap of the last review
+	gap atomic.Uint64 // a flows.Gap; written under mu
 }
 
 type dispute struct {
@@ -57,6 +57,7 @@ func (d *disputes) add(now time.Time, f flows.Flow, refused bool) {
 	e.renewed = now
 	e.refused = refused
 	d.byKey[f.Key] = e
+	d.gap.Store(max(d.gap.Load(), uint64(flows.YoungGap)))
 }
 
 // settle ends the flow's dispute, if it has one, because this standby carries out the holder's change.
@@ -66,6 +67,9 @@ func (d *disputes) settle(c *flows.Change) {
 	if _, disputed := d.byKey[c.Flow.Key]; disputed {
 		delete(d.byKey, c.Flow.Key)
 		d.yielded = d.yielded || c.Op != flows.Delete
+		if len(d.byKey) == 0 {
+			d.gap.Store(uint64(flows.NoGap))
+		}
 	}
 }
 
@@ -102,6 +106,8 @@ func (d *disputes) review(now time.Time, forbidden func(flows.Flow) bool, pods m
 			gap = flows.ClosingGap
 		case overdue:
 			gap = max(gap, flows.LastingGap)
+		default:
+			gap = max(gap, flows.YoungGap)
 		}
 		if pods != nil {
 			pods[e.flow.Pod()] = true

@@ -22,8 +22,14 @@ func TestAStandbyAsksAgainForWhatTheHolderKeeps(t *testing.T) {
 		}
 	}
 	d.add(now, f, false)
-	expect("while the holder may still sweep", time.Second, flows.NoGap)
+	if gap := flows.Gap(d.gap.Load()); gap != flows.YoungGap {
+		t.Fatalf("before the next review, the gap is %d", gap)
+	}
+	expect("while the holder may still sweep", time.Second, flows.YoungGap)
 	d.settle(&flows.Change{Op: flows.Delete, Flow: f})
+	if gap := flows.Gap(d.gap.Load()); gap != flows.NoGap {
+		t.Fatalf("right after the holder has agreed, the gap is %d", gap)
+	}
 	expect("after the holder has agreed", time.Minute, flows.NoGap)
 
 	d.add(now, f, false)

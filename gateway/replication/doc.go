@@ -18,8 +18,8 @@
 // IP. Only agents send TCP resets for a deleted route's connections. Gateways do not, because a gateway whose cached cluster
 // state lags cannot tell a deleted route from a new one that it has not seen yet.
 //
-// A standby's cached cluster state may lag too. If the holder keeps a connection that the standby has ended, the standby asks for
-// a snapshot, and is not in sync until it has the connection or the holder has ended it (disputes.go).
+// A standby's cached cluster state may lag too. A standby that has ended a connection is not in sync until the holder has ended it
+// too, or has sent it again. If the holder keeps the connection, the standby asks for a snapshot (disputes.go).
 //
 // # Cost
 //

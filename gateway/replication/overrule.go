@@ -22,8 +22,8 @@ func (m *Mirror) Deleting(e *conntrack.Entry) {
 }
 
 // restoreDisputed writes back the flows that this gateway has deleted or refused as a standby, and that the last holder had until
-// the end. A standby counts as in sync while a dispute is young, so a VIP can move before the snapshot. It skips the flows that the
-// tombstones still forbid, and reports whether there were any flows.
+// the end. Neither a crash nor a handover waits for a young dispute, so a VIP can move before the snapshot. It skips the flows
+// that the tombstones still forbid, and reports whether there were any flows.
 func (p *replicator) restoreDisputed() bool {
 	changes := p.disputes.undecided()
 	if len(changes) == 0 {

@@ -458,6 +458,7 @@ func (p *replicator) replication() status.Replication {
 	r := status.Replication{Bytes: p.bytes, Snapshots: p.snapshots, Refused: p.rejectedCount}
 	if p.follower != nil {
 		r.InSync = p.follower.Synced() && gap == flows.NoGap
+		r.AwaitsHolder = p.follower.Synced() && gap == flows.YoungGap
 		r.Bytes += p.follower.Bytes()
 	}
 	p.mu.Unlock()
@@ -465,8 +466,10 @@ func (p *replicator) replication() status.Replication {
 		b := f.Stats()
 		r.Bytes, r.Snapshots = r.Bytes+b.Bytes, r.Snapshots+b.Snapshots
 		for _, s := range b.Standbys {
-			inSync := s.Complete && s.Gap <= flows.NoGap
-			r.Standbys = append(r.Standbys, status.Standby{Name: s.Name, InSync: inSync, LagSeconds: s.Lag.Seconds(), Callbacks: true})
+			r.Standbys = append(r.Standbys, status.Standby{
+				Name: s.Name, LagSeconds: s.Lag.Seconds(), Callbacks: true,
+				InSync: s.Complete && s.Gap <= flows.NoGap, AwaitsHolder: s.Complete && s.Gap == flows.YoungGap,
+			})
 		}
 		slices.SortFunc(r.Standbys, func(a, b status.Standby) int { return strings.Compare(a.Name, b.Name) })
 	}

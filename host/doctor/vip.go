@@ -39,7 +39,8 @@ func VIPFromStatus(v status.VIP) VIP {
 	}
 	if v.Replication != nil {
 		for _, s := range v.Replication.Standbys {
-			out.Standbys = append(out.Standbys, Standby{Name: s.Name, InSync: s.InSync, Lag: time.Duration(s.LagSeconds * float64(time.Second))})
+			caughtUp := s.InSync || s.AwaitsHolder
+			out.Standbys = append(out.Standbys, Standby{Name: s.Name, InSync: caughtUp, Lag: time.Duration(s.LagSeconds * float64(time.Second))})
 		}
 	}
 	return out

@@ -89,6 +89,8 @@ type Replication struct {
 	Snapshots uint64    `json:"snapshots"` // full copies of the entries, sent to standbys
 	Refused   uint64    `json:"refused"`   // entries that this kernel refused because its table was full
 	Overruns  uint64    `json:"overruns"`  // times that this kernel's events came faster than they were read
+	// AwaitsHolder is Standby.AwaitsHolder, on the standby.
+	AwaitsHolder bool `json:"awaitsHolder,omitempty"`
 }
 
 // Standby is a standby as the holder sees it.
@@ -98,6 +100,9 @@ type Standby struct {
 	LagSeconds float64 `json:"lagSeconds"`
 	// Callbacks says that the standby also gets the inbound connections to the VIP. Every standby does, so it is always true.
 	Callbacks bool `json:"callbacks"`
+	// AwaitsHolder says that the standby is not in sync only because it has just ended connections before the holder. That is
+	// routine when a pod is deleted. The standby would restore them if it took over.
+	AwaitsHolder bool `json:"awaitsHolder,omitempty"`
 }
 
 // Relay counts the packets of a routed VIP that pass through a gateway other than the holder. That happens while the network
