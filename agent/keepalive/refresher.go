@@ -16,7 +16,7 @@ import (
 )
 
 // maxRefreshed is the maximum number of tracked connections, to limit memory and conntrack lookups. With more, each pass dumps
-// the table instead.
+// the table instead, unless the connections are all idle (conntrack.Lull).
 const maxRefreshed = 32_768
 
 // TimeoutRefresher keeps conntrack from expiring idle TCP connections early (see conntrack.Refresh). Conntrack uses a short
@@ -31,6 +31,9 @@ const maxRefreshed = 32_768
 //   - Package leaks/search samples conntrack entries, and passes them to Observe too. That finds the connections whose timeout
 //     was shortened by repeated ACKs that the agent did not cause.
 type TimeoutRefresher struct {
+	// Packets, if not nil, returns a count of the VIPs' packets that have passed conntrack, and false if that is unknown.
+	Packets func() (uint64, bool)
+
 	mask           uint32        // the ct mark bits that hold a VIP's mark
 	markOf         ctmark.Reader // returns 0 for a connection that does not go through a VIP
 	log            *slog.Logger
@@ -40,6 +43,7 @@ type TimeoutRefresher struct {
 	marks    []uint32                 // the VIPs' ct marks; nil before the first sweep
 	tuples   map[conntrack.Tuple]bool // the connections that the next pass refreshes
 	mustDump bool                     // tuples may lack connections, so the next pass dumps the table
+	lull     conntrack.Lull           // since the last dump
 }
 
 // NewTimeoutRefresher returns a TimeoutRefresher for the connections with the marks in the mask.
@@ -108,28 +112,45 @@ func (t *TimeoutRefresher) RefreshOnce(beforeExit bool) time.Duration {
 }
 
 func (t *TimeoutRefresher) refresh(timeouts conntrack.Timeouts, beforeExit bool) (err error) {
+	var packets uint64
+	counted := false
+	if t.Packets != nil {
+		packets, counted = t.Packets()
+	}
 	t.mu.Lock()
+	if t.mustDump && counted && t.lull.Lasts(packets) {
+		t.mu.Unlock()
+		return nil
+	}
+	t.lull = conntrack.Lull{}
 	refresh := conntrack.Refresh{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, BeforeExit: beforeExit}
 	tuples := t.tuples
 	mustDump := t.mustDump
 	t.tuples = map[conntrack.Tuple]bool{}
 	t.mustDump = false
 	t.mu.Unlock()
-	if mustDump {
-		_, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-			if t.markOf(e) != 0 {
-				refresh.See(e)
-				t.Observe(e)
-			}
-			return false
-		})
-	} else {
+	if !mustDump {
 		err = conntrack.LookUp(slices.Collect(maps.Keys(tuples)), func(e *conntrack.Entry) {
 			refresh.See(e)
 			if e.TCPState == conntrack.TCPEstablished {
 				t.Add(e.Original)
 			}
 		})
+		return errors.Join(err, refresh.Finish())
 	}
-	return errors.Join(err, refresh.Finish())
+	lull := timeouts.BeginLull(packets)
+	_, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
+		if e.TCPState == conntrack.TCPEstablished && t.markOf(e) != 0 {
+			refresh.See(e)
+			lull.See(e)
+			t.Observe(e)
+		}
+		return false
+	})
+	if err = errors.Join(err, refresh.Finish()); err == nil && counted {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.lull = lull
+	}
+	return err
 }

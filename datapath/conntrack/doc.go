@@ -18,5 +18,6 @@
 //
 // Callers avoid dumps. A gateway's only periodic dump is its count of connections. An agent follows the events of its selected
 // pods' new connections, and looks up known entries. It dumps when pods or destinations change. It dumps periodically only while
-// events may be missing, or while it has a problem to report.
+// events may be missing, while it has a problem to report, or for the timeouts of very many connections. The count and the
+// timeouts need no dump while all connections are idle (Lull).
 package conntrack

@@ -87,6 +87,7 @@ type Mirror struct {
 	byVIP        map[netip.Addr]*replicator
 	anchors      conntrack.Anchors // this host's private addresses that a cloud maps to VIPs
 	overruns     atomic.Uint64     // how often the kernel has dropped conntrack events
+	changes      atomic.Uint64     // see Changes
 	becameHolder chan struct{}     // signals that this gateway has become the holder of a VIP
 
 	listener atomic.Pointer[conntrack.Listener]
@@ -193,6 +194,7 @@ func (m *Mirror) Run(ctx context.Context) error {
 // dispatch passes a batch of kernel events to the audit log, and to each VIP's publisher, which sends them to the standbys. It
 // never waits for a standby.
 func (m *Mirror) dispatch(batch []conntrack.Event) {
+	m.changes.Add(uint64(len(batch)))
 	m.audit.QueueEvents(batch)
 	for i := range batch {
 		ev := &batch[i]
@@ -332,6 +334,9 @@ func (m *Mirror) StandbyFaults() (problems []cluster.Problem) {
 	}
 	return problems
 }
+
+// Changes returns a number that grows after replication has written conntrack entries, and after a replicated entry has ended.
+func (m *Mirror) Changes() uint64 { return m.changes.Load() }
 
 // SetKeys replaces the gossip keys.
 func (m *Mirror) SetKeys(keys [][]byte) error { return m.credentials.Set(keys) }

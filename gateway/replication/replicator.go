@@ -232,6 +232,7 @@ func (p *replicator) clearExtended() bool {
 
 // restoreTimeouts gives the VIP's conntrack entries the normal timeouts, and makes them "liberal": exempt from TCP window checks.
 func (p *replicator) restoreTimeouts(ctx context.Context) {
+	defer p.mirror.changes.Add(1)
 	began := time.Now()
 	switch n, err := restoreEntries(ctx, p.scope, *p.mirror.timeouts.Load()); {
 	case err == nil:

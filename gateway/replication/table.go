@@ -38,6 +38,7 @@ func (t *standbyTable) Live() ([]flows.Flow, error) { return t.replicator.scope.
 // full, Apply records that and lets the stream go on.
 func (t *standbyTable) Apply(changes []flows.Change) error {
 	m := t.replicator.mirror
+	defer m.changes.Add(uint64(len(changes)))
 	m.tombstones.mu.RLock()
 	defer m.tombstones.mu.RUnlock()
 	m.tombstones.renumber(t.replicator.scope.VIP, changes)
@@ -74,6 +75,7 @@ func (h holderTable) Flush(ctx context.Context) error { return h.replicator.mirr
 // it skips the flows that the tombstones list, instead of deleting them.
 func (h holderTable) Adopt(changes []flows.Change) error {
 	m := h.replicator.mirror
+	defer m.changes.Add(uint64(len(changes)))
 	m.tombstones.mu.RLock()
 	defer m.tombstones.mu.RUnlock()
 	m.tombstones.renumber(h.replicator.scope.VIP, changes)

@@ -49,7 +49,7 @@ func (v countResult) rejects() bool {
 	return slices.ContainsFunc(v.restrictions, func(r snat.Restriction) bool { return r.PerSecond == 0 })
 }
 
-// routePackets returns the sum of the routes' nftables packet counters. They count the first packet of each connection, so their
+// routePackets returns the sum of the routes' nftables packet counters. They count each packet that passes conntrack, so their
 // growth is an upper bound of the new connections.
 func (c *Census) routePackets(ctx context.Context) (sum uint64, known bool) {
 	counts, err := c.cfg.Counters(ctx) // the status reports a failure
@@ -79,8 +79,8 @@ func (c *Census) gotVIPSince(t time.Duration) bool {
 
 // dumpAndRefresh dumps the conntrack entries of the gateway's zone and passes each to visit. It also refreshes their timeouts if
 // half of the refresh interval has passed, or if the gateway is exiting. Refreshing that early postpones c.nextRefresh, which
-// would force a dump of its own.
-func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*conntrack.Entry)) error {
+// would force a dump of its own. The result says whether they are refreshed now.
+func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*conntrack.Entry)) (bool, error) {
 	timeouts, refreshErr := conntrack.ReadTimeouts()
 	refresh := conntrack.Refresh{Timeouts: timeouts, Zone: c.env.SNAT.Zone, Mask: c.env.SNAT.Tunnel.Marks.Mask, BeforeExit: exiting}
 	// Each VIP has one policy route, whose mark is also the ct mark of the VIP's connections.
@@ -97,7 +97,7 @@ func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*con
 		visit(e)
 		return false // Dump need not collect the entry
 	}); err != nil {
-		return err
+		return false, err
 	}
 	if refreshes {
 		c.refreshed = now
@@ -106,13 +106,14 @@ func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*con
 	if err := errors.Join(refreshErr, refresh.Finish()); err != nil {
 		c.env.Log.Warn("idle connections may expire early", "error", err)
 		c.nextRefresh = now + countEvery // try again at the next regular count
+		return false, nil
 	}
-	return nil
+	return refreshes, nil
 }
 
 // refreshAtExit refreshes the timeouts once more, because the next process may start only after short ones have expired.
 func (c *Census) refreshAtExit() {
-	if err := c.dumpAndRefresh(c.refreshed, true, func(*conntrack.Entry) {}); err != nil {
+	if _, err := c.dumpAndRefresh(c.refreshed, true, func(*conntrack.Entry) {}); err != nil {
 		c.env.Log.Warn("idle connections may expire early", "error", err)
 	}
 }

@@ -4,13 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/netip"
 	"runtime"
 	"slices"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
@@ -41,6 +40,8 @@ type Config struct {
 	// FairShares limits each namespace to a fair share of source ports and conntrack entries.
 	FairShares bool
 	Counters   func(context.Context) (map[string]netfilter.Counts, error) // reads the gateway's nftables counters
+	// Changes, if not nil, returns a number that grows whenever an entry is replicated or deleted.
+	Changes func() uint64
 	// These two are called after each regular count (see Census). OnPartnersInUse gets the partners' addresses that have
 	// connections. OnEgressIPsInUse gets the egress IPs that have connections. It is called only if some VIP has a block, a CIDR
 	// of further egress IPs that moves with it.
@@ -70,6 +71,8 @@ type Census struct {
 	// A count also extends the timeouts of idle conntrack entries, so that they do not expire early (see conntrack.Refresh).
 	// refreshed is when that last happened. nextRefresh is when it must happen again, and is zero until the first count.
 	refreshed, nextRefresh time.Duration
+	// idleTally is the result of the last dump of a large table, for as long as no entry changes. Otherwise it is nil.
+	idleTally *tally
 
 	mu          sync.Mutex
 	trend       snat.Trend                     // forecasts when source ports run out
@@ -141,7 +144,7 @@ func (c *Census) run(ctx context.Context) {
 	for ctx.Err() == nil && reconcile.Pause(ctx, c.holderChangeLeft(boottime.Now())) {
 		entries, _ := conntrackCount() // count reports the error
 		before := priority.ThreadTime()
-		if err := c.count(boottime.Now()); err != nil {
+		if err := c.count(ctx, boottime.Now()); err != nil {
 			c.env.Log.Warn("cannot count conntrack entries", "error", err)
 			reconcile.Pause(ctx, countEvery)
 			continue
@@ -203,38 +206,14 @@ func (c *Census) holderChangeLeft(now time.Duration) (wait time.Duration) {
 	return wait
 }
 
-// count dumps conntrack once, and updates the restrictions. If a regular count is due, it also updates the figures for the
+// count counts the connections, and updates the restrictions. If a regular count is due, it also updates the figures for the
 // status.
-func (c *Census) count(now time.Duration) error {
-	connections, ports := map[netip.Addr]int{}, snat.NewPortCount(c.env.SNAT)
-	connectionsTo, unanswered := map[partner]int{}, map[partner]int{} // unanswered counts only TCP
-	usage := snat.Usage{}
-	dialled := map[snat.Destination]netip.Addr{} // for a destination that this host has DNATed, the address that the pod dialled
-	lower := c.env.SNAT.LowerRange()             // the source ports below the NodePorts
-	inLower := func(port uint16) bool { return port != 0 && lower.First <= port && port <= lower.Last }
-	err := c.dumpAndRefresh(now, false, func(e *conntrack.Entry) { // false: the gateway is not exiting
-		// vip is the connection's egress IP: a VIP, or an address of a VIP's block.
-		vip := c.anchors.VIP(e.VIP())
-		if e.Callback() { // an inbound connection has no partner as its destination, and takes no source port of the VIP
-			connectionsTo[partner{route: snat.RouteOf(e.Mark), vip: vip}]++
-			return
-		}
-		to := snat.Destination{Addr: e.Reply.Src, Port: e.Reply.SrcPort, Protocol: e.Reply.Protocol}
-		if e.Original.Dst != to.Addr {
-			dialled[to] = e.Original.Dst
-		}
-		ports.Add(vip, to, snat.Port{Number: e.Reply.DstPort, TimeWait: e.TimeWait(), Expiring: e.Timeout < countEvery})
-		// The entries that agree in all these fields are counted together. snat.Connection explains the fields.
-		usage[snat.Connection{
-			Pod: e.Pod(), VIP: vip, To: to, Route: snat.RouteOf(e.Mark), Closed: e.Over(),
-			Connecting: to.Protocol == unix.IPPROTO_TCP && e.Status&conntrack.SeenReply == 0,
-			Brief:      to.Protocol == unix.IPPROTO_UDP && e.Status&conntrack.Assured == 0,
-			InLower:    inLower(e.Reply.DstPort), NeedsLower: inLower(e.Original.SrcPort),
-		}]++
-	})
+func (c *Census) count(ctx context.Context, now time.Duration) error {
+	t, err := c.currentTally(ctx, now)
 	if err != nil {
 		return err
 	}
+	usage, ports := t.usage, t.ports
 	table, err := readConntrack()
 	if err != nil {
 		c.env.Log.Warn("cannot read the size of the conntrack table: it has no fair shares", "error", err)
@@ -251,6 +230,8 @@ func (c *Census) count(now time.Duration) error {
 		return nil
 	}
 	c.nextRegularAt = now + countEvery
+	connections, connectionsTo := map[netip.Addr]int{}, maps.Clone(t.callbacks)
+	unanswered := map[partner]int{} // only TCP
 	for conn, n := range usage {
 		f := partner{conn.Route, conn.VIP, conn.To}
 		connectionsTo[f] += n
@@ -286,7 +267,7 @@ func (c *Census) count(now time.Duration) error {
 	for f, n := range connectionsTo {
 		if unanswered[f] == n { // only TCP, because datagrams may want no answer
 			_, before := c.silent[f]
-			silent[f] = silence{attempts: n, silentBefore: before, dialled: cmp.Or(dialled[f.to], f.to.Addr)}
+			silent[f] = silence{attempts: n, silentBefore: before, dialled: cmp.Or(t.dialled[f.to], f.to.Addr)}
 		}
 	}
 	c.connections, c.routes, c.ports, c.silent = connections, routes, c.trend.Note(now, uses), silent

@@ -69,7 +69,7 @@ func TestCensusCountsTheZoneByVIPAndRoute(t *testing.T) {
 		Config{OnPartnersInUse: func(map[netip.Addr]bool) {}})
 	count := func(minute time.Duration) {
 		t.Helper()
-		if err := c.count(minute * time.Minute); err != nil {
+		if err := c.count(t.Context(), minute*time.Minute); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -180,7 +180,7 @@ func TestCensusNotesPartnersThatDoNotAnswer(t *testing.T) {
 	planned := []cluster.PlannedRoute{{ID: 7, Name: "payments"}}
 	for count, want := range []string{"[]", "[EgressRoute payments: no reply from 203.0.113.5:443/tcp on any of 2 connections: " +
 		"the partner is down, or its firewall does not allow 192.0.2.10]"} {
-		if err := c.count(time.Duration(count) * countEvery); err != nil {
+		if err := c.count(t.Context(), time.Duration(count)*countEvery); err != nil {
 			t.Fatal(err)
 		}
 		if got := fmt.Sprint(c.notes(planned)); got != want {

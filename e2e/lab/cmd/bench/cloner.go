@@ -28,6 +28,9 @@ func newCloner(w *world, pod string, node int, to netip.Addr) (*cloner, error) {
 		return nil, err
 	}
 	defer conn.Close()
+	if err := conn.SetLinger(0); err != nil { // after a FIN, the entry would stay for two minutes
+		return nil, err
+	}
 	if _, err := conn.Read(make([]byte, 100)); err != nil {
 		return nil, err
 	}

@@ -17,6 +17,9 @@ import (
 // mostOfSum is how many times the sum of its parts a pair of axes may cost.
 const mostOfSum = 2
 
+// refreshEvery is the longest period of the daemons' passes over conntrack.
+const refreshEvery = time.Minute
+
 // siteFigures are what is measured at each site. A figure below its noise is never a miss.
 var siteFigures = []struct {
 	title string
@@ -145,9 +148,10 @@ func (b *bench) measureSite(ctx context.Context, s site) (costs []float64, err e
 		return nil, err
 	}
 	settle, window := settling, b.window
-	if s["connections"] > 0 { // their burst overflows the listeners, which then dump the table once
-		settle += noticedWithin
-		window = max(window, time.Minute) // the daemons dump an idle table once a minute
+	if s["connections"] > 0 {
+		// Their burst overflows the listeners, which then dump the table once. So does the next refresh of the timeouts.
+		settle += noticedWithin + refreshEvery
+		window = max(window, refreshEvery)
 	}
 	if err := w.sendFlows(ctx, s["connections"]); err != nil {
 		return nil, err
