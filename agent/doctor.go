@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/sallyport/sallyport/agent/replies"
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/doctor"
 )
@@ -14,9 +16,10 @@ import (
 func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out := check.CollectFacts(ctx, a.conflict, a.filter, a.Status)
 	// Unanswered is the pods' traffic in protocols without ports that gets no reply.
-	out.Paths, out.Kernel.Unanswered = a.paths.probeAll(ctx, a.paths.replies.Dump)
-	out.Kernel.TunnellingPods = tunnellingPods(a.ctMarks.KnownMark) // pods that send VXLAN or Geneve through a VIP
-	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)       // br_netfilter has fragmented IPv6 datagrams for the tunnel
+	flows := a.paths.replies.Dump()
+	out.Paths, out.Kernel.Unanswered = a.paths.probeAll(ctx, func() *replies.Flows { return flows })
+	out.Kernel.TunnellingPods = cluster.SortedAddrs(flows.Tunnelling) // pods that send VXLAN or Geneve through a VIP
+	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)         // br_netfilter has fragmented IPv6 datagrams for the tunnel
 	out.Kernel.BypassedWireGuard = bypassedWireGuard(a.cfg.NodeIP, out.Paths)
 	view, _ := a.view.Snapshot()
 	out.Size = doctor.Size{Nodes: len(view.Nodes), WatchesAllNodes: a.nodeWatch != nil && a.nodeWatch.AlwaysWatchesAllNodes()}

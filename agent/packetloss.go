@@ -1,37 +1,17 @@
 package agent
 
 import (
-	"net/netip"
 	"os"
 	"regexp"
 	"slices"
 
 	"github.com/vishvananda/netlink"
-	"golang.org/x/sys/unix"
 
-	"github.com/sallyport/sallyport/agent/ctmark"
-	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 	"github.com/sallyport/sallyport/internal/sysctl"
 )
 
-// This file detects known causes of packet loss for `sallyport doctor` (see docs/start/developers.md). It ignores read errors.
-
-// usualTunnelPorts are those of VXLAN, VXLAN-GPE and Geneve, and Linux's default for VXLAN.
-var usualTunnelPorts = []uint16{4789, 4790, 6081, 8472}
-
-// tunnellingPods returns the pods that have a UDP flow through a VIP to one of usualTunnelPorts, and so probably run a tunnel of
-// their own. Their UDP checksums can be wrong while this node holds the VIP. The result is doctor.Kernel.TunnellingPods.
-func tunnellingPods(markOf ctmark.Reader) (pods []netip.Addr) {
-	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
-		if o := e.Original; markOf(e) != 0 && o.Protocol == unix.IPPROTO_UDP && slices.Contains(usualTunnelPorts, o.DstPort) {
-			pods = append(pods, o.Src)
-		}
-		return false
-	})
-	return cluster.SortedAddrs(pods)
-}
+// This file detects a known cause of packet loss for `sallyport doctor` (see docs/start/developers.md). It ignores read errors.
 
 var hasFragmented = regexp.MustCompile(`Ip6FragOKs\s+[1-9]`)
 

@@ -2,6 +2,7 @@ package replies
 
 import (
 	"fmt"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -18,7 +19,10 @@ type Flows struct {
 	markOf ctmark.Reader
 	// Portless are the unanswered flows of protocols without ports. If two pods use such a protocol with the same partner, the
 	// gateway cannot tell their replies apart. Its kernel drops the second pod's flow, which then appears here.
-	Portless      []doctor.Portless
+	Portless []doctor.Portless
+	// Tunnelling has the pods with a UDP flow to one of usualTunnelPorts, which probably run a tunnel of their own. Their UDP
+	// checksums can be wrong while this node holds the VIP. A pod may be listed twice.
+	Tunnelling    []netip.Addr
 	unansweredTCP map[uint32]int             // by mark; only TCP is counted, because datagrams may need no reply
 	answered      map[uint32]conntrack.Tuple // by mark, a connection that was answered recently
 }
@@ -46,6 +50,8 @@ func (u *Flows) add(e *conntrack.Entry, idleFor time.Duration) {
 		}
 	case o.Protocol == unix.IPPROTO_TCP && idleFor > answerWithin:
 		u.unansweredTCP[mark]++
+	case o.Protocol == unix.IPPROTO_UDP && slices.Contains(usualTunnelPorts, o.DstPort):
+		u.Tunnelling = append(u.Tunnelling, o.Src)
 	case !answered && !slices.Contains(protocolsWithPorts, o.Protocol):
 		name, known := portlessNames[o.Protocol]
 		if !known {
@@ -85,3 +91,6 @@ var (
 	portlessNames      = map[uint8]string{unix.IPPROTO_ESP: "ESP", unix.IPPROTO_AH: "AH", unix.IPPROTO_GRE: "GRE", unix.IPPROTO_IPIP: "IP in IP", unix.IPPROTO_IPV6: "IPv6 in IP"}
 	protocolsWithPorts = []uint8{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP, unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6}
 )
+
+// usualTunnelPorts are those of VXLAN, VXLAN-GPE and Geneve, and Linux's default for VXLAN.
+var usualTunnelPorts = []uint16{4789, 4790, 6081, 8472}
