@@ -4,7 +4,6 @@ import (
 	"maps"
 	"net/netip"
 	"reflect"
-	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
 )
@@ -93,38 +92,5 @@ func (e *Entry) addresses(yield func(address) bool) {
 func (e *Entry) owned(yield func(address) bool) {
 	if !e.ended && !e.hostNetwork {
 		e.addresses(yield)
-	}
-}
-
-// addrIndex finds the pods that have an address. Nearly every address has one pod, which needs no slice.
-type addrIndex struct {
-	first  map[address]*Entry
-	others map[address][]*Entry
-}
-
-func (o addrIndex) of(addr address) []*Entry {
-	if e := o.first[addr]; e != nil {
-		return append([]*Entry{e}, o.others[addr]...)
-	}
-	return o.others[addr]
-}
-
-func (o addrIndex) add(e *Entry) {
-	for addr := range e.owned {
-		if o.first[addr] == nil {
-			o.first[addr] = e
-		} else {
-			o.others[addr] = append(o.others[addr], e)
-		}
-	}
-}
-
-func (o addrIndex) remove(e *Entry) {
-	for addr := range e.owned {
-		if o.first[addr] == e {
-			delete(o.first, addr)
-		} else if o.others[addr] = slices.DeleteFunc(o.others[addr], func(other *Entry) bool { return other == e }); len(o.others[addr]) == 0 {
-			delete(o.others, addr)
-		}
 	}
 }

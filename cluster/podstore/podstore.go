@@ -15,9 +15,8 @@ import (
 type Store struct {
 	node string // the gateway's node
 
-	mu         sync.Mutex
-	all        map[string]*Entry // by Key
-	podsByAddr addrIndex         // the pods at each address
+	mu   sync.Mutex
+	pods *table
 
 	// inView has the pods of the view. A pod keeps its index if it can, so that two views are cheap to compare.
 	inView    []cluster.Pod
@@ -39,7 +38,7 @@ type Store struct {
 
 // New returns an empty Store for the gateway on a node.
 func New(node string) *Store {
-	return &Store{node: node, all: map[string]*Entry{}, viewIndex: map[string]int{}, podsByAddr: addrIndex{map[address]*Entry{}, map[address][]*Entry{}}}
+	return &Store{node: node, pods: newTable(), viewIndex: map[string]int{}}
 }
 
 // Put adds a pod, or replaces the pod with its name.
@@ -61,9 +60,9 @@ func (r *Store) Delete(key string) bool {
 func (r *Store) Replace(byKey map[string]*Entry) (changed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for key := range r.all {
-		if _, stays := byKey[key]; !stays {
-			changed = r.remove(key) || changed
+	for e := range r.pods.all {
+		if _, stays := byKey[e.Key()]; !stays {
+			changed = r.remove(e.Key()) || changed
 		}
 	}
 	for _, e := range byKey {
@@ -99,18 +98,18 @@ func (r *Store) Keep(addr netip.Addr) bool {
 func (r *Store) Len() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.all)
+	return r.pods.len()
 }
 
 // Find returns a pod, whether or not it is in the view. If namespace is "", name may also be an address of the pod.
 func (r *Store) Find(namespace, name string) (cluster.Pod, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if e := r.all[Key(namespace, name)]; e != nil {
+	if e := r.pods.get(Key(namespace, name)); e != nil {
 		return e.unpack(nil), true
 	}
 	if addr, err := netip.ParseAddr(name); err == nil && namespace == "" {
-		for _, e := range r.all { // not podsByAddr, which lacks the pods with hostNetwork
+		for e := range r.pods.all { // not r.pods.at, which lacks the pods with hostNetwork
 			if p := e.unpack(nil); !p.Ended && slices.Contains(p.Addrs, addr) {
 				return p, true
 			}
@@ -120,7 +119,7 @@ func (r *Store) Find(namespace, name string) (cluster.Pod, bool) {
 }
 
 func (r *Store) put(e *Entry) (changed bool) {
-	switch old := r.all[e.Key()]; {
+	switch old := r.pods.get(e.Key()); {
 	case old == nil:
 	case old.equal(e):
 		return false
@@ -129,9 +128,8 @@ func (r *Store) put(e *Entry) (changed bool) {
 	default:
 		r.forget(old)
 	}
-	r.all[e.Key()] = e
+	e = r.pods.add(e)
 	r.notify(e) // calls the subscribers of OnPut
-	r.podsByAddr.add(e)
 	// Add the pod to the view if Keep has asked for it, if an older version is in the view, or if one of its addresses is wanted.
 	if r.takePendingKeeps(e) || r.isInView(e) || r.atWantedAddress(e) {
 		r.addToView(e)
@@ -145,7 +143,7 @@ func (r *Store) put(e *Entry) (changed bool) {
 }
 
 func (r *Store) remove(key string) bool {
-	if e := r.all[key]; e != nil {
+	if e := r.pods.get(key); e != nil {
 		r.forget(e)
 	}
 	i, inView := r.viewIndex[key]
@@ -161,8 +159,7 @@ func (r *Store) remove(key string) bool {
 
 // forget removes a version of a pod from everything but the view.
 func (r *Store) forget(e *Entry) {
-	delete(r.all, e.Key())
-	r.podsByAddr.remove(e)
+	r.pods.remove(e)
 	// If the pod was the example of a fact, the next UpdateView must filter all pods again to find another.
 	for _, w := range r.examples {
 		if w.pod == e {

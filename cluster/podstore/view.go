@@ -37,7 +37,7 @@ func (r *Store) UpdateView(s cluster.Snapshot, extraAddrs []netip.Addr) []cluste
 		r.filter = cluster.NewPodFilter(input, r.node)
 		r.examples = map[cluster.Fact]examplePod{}
 		buffer := make([]netip.Addr, 2) // reused for each pod's addresses
-		for _, e := range r.all {
+		for e := range r.pods.all {
 			r.applyFilter(e, buffer)
 		}
 		r.addExamplesToView()
@@ -120,7 +120,7 @@ func (r *Store) addToView(e *Entry) {
 
 // addToViewAt adds the pods with the address to the view, and reports whether there are any.
 func (r *Store) addToViewAt(addr address) bool {
-	pods := r.podsByAddr.of(addr)
+	pods := r.pods.at(addr)
 	for _, e := range pods {
 		if !r.isInView(e) {
 			r.addToView(e)
@@ -141,7 +141,7 @@ func (r *Store) takePendingKeeps(e *Entry) (awaited bool) {
 // atWantedAddress reports whether the last UpdateView asked for one of e's addresses, or a pod in the view has one of them.
 func (r *Store) atWantedAddress(e *Entry) bool {
 	for addr := range e.owned {
-		if r.wantedAddrs[addr] || slices.ContainsFunc(r.podsByAddr.of(addr), r.isInView) {
+		if r.wantedAddrs[addr] || slices.ContainsFunc(r.pods.at(addr), r.isInView) {
 			return true
 		}
 	}
