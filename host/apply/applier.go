@@ -23,6 +23,8 @@ type Wanted struct {
 	Node *steer.Node
 	// NoTunnel means that the table only drops packets. The host then needs no VXLAN endpoint of this family.
 	NoTunnel bool
+
+	tableWritten bool // guardNewDevice has just written Table
 }
 
 // Families is the wanted state for IPv4 and for IPv6. A nil field means that nothing of that family is wanted.
@@ -73,7 +75,9 @@ func (c *Applier) Apply(ctx context.Context, f Families, applied func(v6 bool)) 
 	// This is the first Apply.
 	if c.removed == nil {
 		c.removed = map[bool]bool{}
-		c.guardNewDevice(ctx, f)
+		if !c.Tunnel.HasDevice() {
+			f = Families{c.guardNewDevice(ctx, f.Four), c.guardNewDevice(ctx, f.Six)}
+		}
 	}
 	result := ApplyResult{Written: map[bool]bool{}, Rejected: map[bool]bool{}}
 	for _, v6 := range []bool{false, true} {
@@ -95,18 +99,16 @@ func (c *Applier) Apply(ctx context.Context, f Families, applied func(v6 bool)) 
 	return result
 }
 
-// guardNewDevice writes the rules early if the tunnel device does not exist yet, as after a boot. Without rules, the host
-// would forward whatever other nodes tunnel to it, with its own IP as the source.
-func (c *Applier) guardNewDevice(ctx context.Context, f Families) {
-	if c.Tunnel.HasDevice() {
-		return
+// guardNewDevice writes the rules before the tunnel device exists, as after a boot. Without rules, the host would forward
+// whatever other nodes tunnel to it, with its own IP as the source. It returns a copy of w that records the result.
+func (c *Applier) guardNewDevice(ctx context.Context, w *Wanted) *Wanted {
+	if w == nil {
+		return nil
 	}
-	for _, w := range []*Wanted{f.Four, f.Six} {
-		if w != nil {
-			_ = c.Filter.applier.Apply(ctx, w.Table) // applyRules tries again, and handles a rejection
-			reconcile.Progress(ctx)
-		}
-	}
+	defer reconcile.Progress(ctx)
+	guarded := *w
+	guarded.tableWritten = c.Filter.applier.Apply(ctx, w.Table) == nil // applyRules tries again, and handles a rejection
+	return &guarded
 }
 
 // apply sets up the tunnel first, then the rules that send packets into it. The rules are applied even if the tunnel failed,

@@ -67,8 +67,10 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 // it rejects that too, Apply blocks the destinations with kernel routes of type "prohibit". The argument routes serves only to
 // add and remove those.
 func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, w Wanted) error {
-	if err := f.applier.Apply(ctx, w.Table); err != nil {
-		return f.failClosed(ctx, routes, w.Node, err)
+	if !w.tableWritten {
+		if err := f.applier.Apply(ctx, w.Table); err != nil {
+			return f.failClosed(ctx, routes, w.Node, err)
+		}
 	}
 	f.hostFirewall.want(w.Table)
 	return errors.Join(f.applyGuard(ctx, w.Node), f.removeFallback(ctx, routes, w.Table.IPv6))
