@@ -1,6 +1,7 @@
 package holders
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -113,7 +114,8 @@ func (r *Reporter) compare(ctx context.Context, vip netip.Addr, c *comparison, p
 		if err := holder.Forget(ctx, lost); err != nil {
 			return err
 		}
-		_, reopened, err := lookUpLocally(lost) // a pod may just have opened a connection with the same ports
+		// A pod may just have opened a connection with the same ports.
+		_, reopened, err := lookUpLocally(lost, (*conntrack.Entry).Promptable)
 		return errors.Join(err, prompt(ctx, reopened))
 	})
 }
@@ -125,7 +127,7 @@ func (c *comparison) round(atHolder []holderapi.Connection, forget func([]holder
 		listed := setOf(atHolder)
 		atHolder = slices.DeleteFunc(slices.Clone(c.suspects), func(s holderapi.Connection) bool { return !listed[s] })
 	}
-	lost, _, err := lookUpLocally(atHolder)
+	lost, _, err := lookUpLocally(atHolder, func(*conntrack.Entry) bool { return false })
 	switch {
 	case err != nil:
 		return err
@@ -142,21 +144,36 @@ func (c *comparison) round(atHolder []holderapi.Connection, forget func([]holder
 }
 
 // lookUpLocally looks the connections up in this node's conntrack. lost has those that are closed or missing. open has the
-// entries of the others, if the pod can be made to send an ACK on them (conntrack.Entry.Promptable).
-func lookUpLocally(connections []holderapi.Connection) (lost []holderapi.Connection, open []conntrack.Entry, err error) {
+// entries of the others, if keep returns true for them.
+func lookUpLocally(
+	connections []holderapi.Connection, keep func(*conntrack.Entry) bool,
+) (lost []holderapi.Connection, open []conntrack.Entry, err error) {
 	if len(connections) == 0 {
 		return nil, nil, nil
 	}
-	notOpen := setOf(connections)
+	// A map of 100,000 connections would take three times the memory.
+	sorted := slices.Clone(connections)
+	slices.SortFunc(sorted, compareConnections)
+	sorted = slices.Compact(sorted)
+	isOpen := make([]bool, len(sorted))
 	open, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool { // the zero Mark matches all entries
-		c := connectionOf(e)
-		if e.Reply.Protocol != unix.IPPROTO_TCP || e.Over() || !notOpen[c] {
+		i, listed := slices.BinarySearchFunc(sorted, connectionOf(e), compareConnections)
+		if e.Reply.Protocol != unix.IPPROTO_TCP || e.Over() || !listed || isOpen[i] {
 			return false
 		}
-		delete(notOpen, c)
-		return e.Promptable()
+		isOpen[i] = true
+		return keep(e)
 	})
-	return slices.Collect(maps.Keys(notOpen)), open, err
+	for i, c := range sorted {
+		if !isOpen[i] {
+			lost = append(lost, c)
+		}
+	}
+	return lost, open, err
+}
+
+func compareConnections(a, b holderapi.Connection) int {
+	return cmp.Or(a.Pod.Compare(b.Pod), a.Partner.Compare(b.Partner), cmp.Compare(a.Protocol, b.Protocol))
 }
 
 // connectionOf returns the connection as it appears in the tunnel. It reads the reply tuple, which has the addresses after the

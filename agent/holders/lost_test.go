@@ -37,7 +37,7 @@ func TestOnlyConnectionsThatTheNodeLacksAreLost(t *testing.T) {
 			}
 			theirs = append(theirs, holderapi.Connection{Pod: netip.AddrPortFrom(o.Src, o.SrcPort), Partner: netip.AddrPortFrom(o.Dst, o.DstPort)})
 		}
-		if lost, _, err := lookUpLocally(theirs); err != nil || !maps.Equal(setOf(lost), setOf(theirs[:3])) {
+		if lost, _, err := lookUpLocally(theirs, (*conntrack.Entry).Promptable); err != nil || !maps.Equal(setOf(lost), setOf(theirs[:3])) {
 			t.Errorf("the lost connections are %v, want %v: %v", lost, theirs[:3], err)
 		}
 	}

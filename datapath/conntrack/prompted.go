@@ -1,5 +1,7 @@
 package conntrack
 
+import "slices"
+
 // A prompt is a packet that makes a pod send an ACK on an idle connection (package prompt). The pod answers each prompt with
 // the same ACK, and the partner does not reply. Every conntrack on the path takes the third such ACK for a retransmission, and
 // cuts the timeout from days to minutes (nf_conntrack_tcp_max_retrans). That includes the partner's firewall, whose timeout
@@ -42,9 +44,15 @@ func (e *Entry) withOneMorePrompt() Entry {
 // CountPrompts records one more prompt in each of the entries, which come from a Dump. An entry that the kernel no longer has is
 // no error.
 func CountPrompts(entries []Entry) error {
-	changed := make([]Entry, len(entries))
-	for i := range entries {
-		changed[i] = entries[i].withOneMorePrompt()
+	changed := make([]Entry, 0, min(len(entries), chunkLen))
+	for chunk := range slices.Chunk(entries, chunkLen) { // a copy of all entries could take tens of MB
+		changed = changed[:0]
+		for i := range chunk {
+			changed = append(changed, chunk[i].withOneMorePrompt())
+		}
+		if err := correct(changed); err != nil {
+			return err
+		}
 	}
-	return correct(changed)
+	return nil
 }
