@@ -6,7 +6,9 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/sallyport/sallyport/e2e/lab"
+	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
 // sendFlows makes the real pod begin UDP flows. Cloned conntrack entries have seen no packet, so they never reach the fast path's
@@ -36,6 +38,8 @@ func (w *world) sendFlows(ctx context.Context, count int) error {
 		}
 	}
 	// The flows stay in the maps. Their conntrack entries must make room for the clones.
-	_, err = w.Exec(lab.NodeName(1), "conntrack", "--delete", "--proto", "udp")
-	return err
+	return (&crowd{w: w}).inside(1, func() error {
+		_, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_UDP })
+		return err
+	})
 }
