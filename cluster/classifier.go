@@ -60,6 +60,7 @@ type rankedTarget struct {
 
 func rankedTargets(plan Plan, routes []int, value func(PlannedRoute) uint32) (all []rankedTarget) {
 	for _, r := range routes {
+		all = slices.Grow(all, len(plan.Routes[r].Destinations))
 		for i, t := range targetsOf(plan.Routes[r].Destinations, value(plan.Routes[r])) {
 			all = append(all, rankedTarget{t, r, i})
 		}
@@ -68,6 +69,7 @@ func rankedTargets(plan Plan, routes []int, value func(PlannedRoute) uint32) (al
 }
 
 func plainTargets(ranked []rankedTarget) (targets []netfilter.Target) {
+	targets = slices.Grow(targets, len(ranked))
 	for _, t := range ranked {
 		targets = append(targets, t.Target)
 	}
