@@ -5,6 +5,8 @@
 // expression "ct count" is not used: it would forget the connections when the VIP moves, and gets slower with each open one.
 // The package adds nftables rules only once a namespace or pod has to be restricted.
 //
+// A large table is not dumped again while none of its entries changes (tally.go).
+//
 // A share belongs to a namespace, because all replicas of an application that leaks connections have the same bug. Once a
 // namespace has used up its share, new connections of all its pods are rejected. Otherwise new replicas would take the remaining
 // ports.
