@@ -93,7 +93,10 @@ func (w *world) accepted() {
 	// The script's route accepts callbacks only from the address of the server.
 	_, err := w.Lab.Exec(lab.PartnerHost, "sh", "-c", "ip route change $(ip route show default) src "+public.String())
 	w.must(err)
-	options := "--policies --on-partner 'ip netns exec " + w.Lab.Options.Prefix + "-" + lab.PartnerHost + "'"
+	options := "--on-partner 'ip netns exec " + w.Lab.Options.Prefix + "-" + lab.PartnerHost + "'"
+	if !strings.HasSuffix(w.Options.CNI.Name, "tables") { // doctor reports what a policy has dropped in netfilter, for minutes
+		options += " --policies"
+	}
 	run(strings.TrimSpace(a.Block("nodes").Commands) + " " + options + "\n")
 	if p := a.EveryGateway(); len(p.Passed) != 9 || !p.Pass || p.Healthy != 3 {
 		w.t.Errorf("step 2 shows %+v", p)

@@ -36,10 +36,10 @@ func TestSuppliedCNIs(t *testing.T) {
 			w.accepted()
 			if !testing.Short() {
 				w.losesHolder()
+				w.policies()
 			}
 			w.noProblem()
 			if steps := further[cni.Name]; steps != nil && !testing.Short() {
-				w.policies()
 				w.remove(app{name: "shop"})
 				steps(w)
 			}
