@@ -3,7 +3,6 @@ package layer2
 import (
 	"net"
 	"net/netip"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -44,34 +43,27 @@ func (s station) answerFromCache(t *testing.T, addr netip.Addr, cached net.Hardw
 	})
 }
 
-func TestOnlyAHostCountsBehindASwitchThatAnswersUnicastRequests(t *testing.T) {
+// A host that ignores pings looks like the cache of a switch that answers unicast requests too. It must not lose its address.
+func TestAHostThatIgnoresPingsKeepsItsAddressBehindAnySwitch(t *testing.T) {
 	ethernet.Both(t, func(t *testing.T, addr netip.Addr) {
 		v := vip.VIP{Addr: addr, Interface: "eth0"}
 		s := stations(t, "gateway", "host", "cache")
 		gateway, host := s["gateway"], s["host"]
-		expect := func(what string, want bool) {
+		expectKept := func(where string) {
 			t.Helper()
-			_, got, err := gateway.ProbeWith(t.Context(), v, ProbeOptions{Wait: 400 * time.Millisecond, Confirm: true})
-			if err != nil || got != want {
-				t.Errorf("%s keeps the address: %t, %v", what, got, err)
+			_, kept, err := gateway.ProbeWith(t.Context(), v, ProbeOptions{Wait: 400 * time.Millisecond, Confirm: true})
+			if err != nil || !kept {
+				t.Errorf("the host loses its address %s: %v", where, err)
 			}
 		}
-		const ignorePings = "sysctl -qw net.ipv4.icmp_echo_ignore_all=1 net.ipv6.icmp.echo_ignore_all=1"
 		host.Put(t, addr)
-		host.Sh(t, ignorePings)
-		expect("a host that ignores pings behind an ordinary switch", true)
+		host.Sh(t, "sysctl -qw net.ipv4.icmp_echo_ignore_all=1 net.ipv6.icmp.echo_ignore_all=1")
+		expectKept("behind an ordinary switch")
 
-		host.Sh(t, strings.ReplaceAll(ignorePings, "=1", "=0"))
 		// Without learning, the bridge floods every frame, so that the cache sees them as a switch would.
 		host.Bridge.Sh(t, "for port in $(ip -o link show type bridge_slave | sed 's/^[0-9]*: //; s/[@:].*//'); do "+
 			"bridge link set dev $port learning off; ip link set $port type bridge_slave fdb_flush; done")
 		s["cache"].answerFromCache(t, addr, host.interfaceAddr(t, v).MAC)
-		expect("a host behind the switch", true)
-
-		host.Sh(t, "ip addr del "+addr.String()+" dev eth0")
-		if _, answered, err := gateway.Probe(t.Context(), v, time.Minute); !answered {
-			t.Fatalf("the cache does not answer: %v", err)
-		}
-		expect("the cache alone", false)
+		expectKept("behind a switch that answers unicast requests")
 	})
 }

@@ -22,7 +22,7 @@ type ProbeOptions struct {
 	// Except has the IP addresses of neighbours whose answers are ignored. They are recognized by their MACs.
 	Except []netip.Addr
 	// Confirm counts an answer only if its MAC then answers a unicast request or a ping. A switch that suppresses ARP answers
-	// requests from its cache, which may name a host that has given the address up.
+	// broadcasts from its cache, which may name a host that has given the address up.
 	Confirm bool
 
 	to net.HardwareAddr // the destination of the requests; nil: all hosts
