@@ -272,3 +272,26 @@ func TestAHolderInThePodsPoolResolvesWildcards(t *testing.T) {
 	})
 	w.seenEventually(selected(1), lab.PublicAddr, theVIP)
 }
+
+// With a CNI's pool as the pod CIDR, the responses to other nodes' pods have the addresses of unknown pods.
+func TestTheDNSPodsNodeLeavesResponsesToOtherNodesAlone(t *testing.T) {
+	t.Parallel()
+	pool := []string{"--pod-cidr", "10.244.0.0/16"}
+	w := newWorld(t, lab.Options{Nodes: 2, GatewayNodes: []int{1}, AgentArgs: pool, Env: []string{"SALLYPORT_NAMES_SERVER=10.244.2.53"}})
+	z := lab.NewZone()
+	t.Cleanup(z.Close)
+	z.Set(theHost, partner.String())
+	server := w.dnsPod(z, 2)
+	w.must(w.Manifests.WriteRoute("payments", byHost))
+	w.begin()
+	w.await(func() error {
+		_, err := netip.ParseAddr(w.resolverTo(selected(1), "udp", server).lossy().addresses(theHost))
+		return err
+	})
+	w.must(w.agent(2).Kill())
+	for _, network := range []string{"udp", "tcp"} {
+		if got := w.resolverTo(unselected(1), network, server).addresses(theHost); got != partner.String() {
+			t.Errorf("over %s, a pod without a route gets %q", network, got)
+		}
+	}
+}

@@ -24,10 +24,6 @@ const (
 	questionAt = 8 + 12
 )
 
-// calicoOverlays lead to other nodes. With Calico, an unknown pod may have any address of the pool, and so has each node's end
-// of these tunnels. A response to the holder's own query must not wait for the agent, which is waiting for the holder.
-var calicoOverlays = []string{"vxlan.calico", "vxlan-v6.calico", "tunl0", "wireguard.cali", "wg-v6.cali"}
-
 // Responses builds the nftables rules that hand DNS responses to the node's agent, if they go to a pod with FQDN destinations.
 // The agent inspects each response, so that the pod gets only addresses that the rules send through the VIP.
 //
@@ -41,6 +37,9 @@ type Responses struct {
 	Pods []netip.Addr
 	// Aliases are DNS names that no route lists, but whose CNAME chain has led to a route's hostname.
 	Aliases []string
+	// Uplinks are the interfaces that lead to other nodes, and to none of this node's pods. Responses that leave by them are not
+	// inspected here. Their addresses alone would not show that, because an unknown pod may have any address of the CNI's pool.
+	Uplinks []string
 }
 
 // Queue describes the packets that go to the NFQUEUE with this number: DNS responses with the fwmark from dns-before-queue.
@@ -74,8 +73,8 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 		// Any other known pod has no FQDN destinations.
 		{Match: nf.Match{DstSet: knownPodSet}, Action: nf.Return{}},
 	}}
-	for _, overlay := range calicoOverlays {
-		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{Out: overlay}, Action: nf.Return{}})
+	for _, uplink := range r.Uplinks {
+		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{Out: uplink}, Action: nf.Return{}})
 	}
 	for _, pods := range unknownPods.Ranges {
 		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet"})
