@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -130,9 +131,9 @@ func (v DeletedRoutes) selectingRoutes(now Snapshot) []Route {
 // from the cluster state now.
 func (v DeletedRoutes) WithBlockingRoutes(b *Builder, now Snapshot, base Plan) Plan {
 	routes := v.selectingRoutes(now)
-	for _, r := range now.Invalid {
+	for i, r := range now.Invalid {
 		if !slices.ContainsFunc(now.Routes, func(valid Route) bool { return valid.Name == r.Name }) {
-			name := r.Name + " (invalid)" // a deleted route may have the plain name
+			name := fmt.Sprintf("%s (invalid %d)", r.Name, i+1) // a deleted route, or another invalid one, may have the plain name
 			routes = append(routes, Route{Name: name, NamespaceSelector: r.NamespaceSelector, PodSelector: &r.PodSelector, Destinations: r.Destinations})
 		}
 	}
