@@ -4,10 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"slices"
 
 	"github.com/cilium/ebpf"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/bpf"
@@ -25,11 +25,11 @@ const ciliumWireGuard = "cilium_wg0"
 
 // indexOf returns the index of an interface, or 0 if it does not exist.
 func indexOf(name string) int {
-	device, err := net.InterfaceByName(name)
+	device, err := netlink.LinkByName(name)
 	if err != nil {
 		return 0
 	}
-	return device.Index
+	return device.Attrs().Index
 }
 
 func readCNI(underlays Interfaces) (CNI, error) {
