@@ -43,17 +43,16 @@ func traceContainer(pods []cluster.PlannedPod, addr netip.Addr, device string) [
 func dockerDropProblems(pods []cluster.PlannedPod, device string) []cluster.Problem {
 	blocked, err := nft.BlockedAddrs(device)
 	if err != nil {
-		return []cluster.Problem{{Object: doctor.HostFirewall, Reason: cluster.Unreadable, Message: err.Error()}}
+		return []cluster.Problem{cluster.KernelUnreadable.On(doctor.HostFirewall, err.Error())}
 	}
 	i := slices.IndexFunc(pods, func(p cluster.PlannedPod) bool { return blocked[p.Addr] })
 	if i < 0 {
 		return nil
 	}
-	return []cluster.Problem{{
-		Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop,
-		Message: fmt.Sprintf("Docker's PREROUTING rule drops all replies to %s of Pod %s/%s: create its network with -o com.docker.network.bridge.trusted_host_interfaces=%s",
-			pods[i].Addr, pods[i].Namespace, pods[i].Name, device),
-	}}
+	return []cluster.Problem{cluster.DockerDropsReplies.On(doctor.HostFirewall, fmt.Sprintf(
+		"Docker's PREROUTING rule drops all replies to %s of Pod %s/%s: "+
+			"create its network with -o com.docker.network.bridge.trusted_host_interfaces=%s",
+		pods[i].Addr, pods[i].Namespace, pods[i].Name, device))}
 }
 
 // absentSubnetNotes returns a note for each Pod whose subnet is on no interface of this host. That is not a problem, because
@@ -69,11 +68,10 @@ func absentSubnetNotes(pods []status.Pod) (notes []cluster.Problem) {
 			return err == nil && network.Overlaps(p.Subnet)
 		}
 		if p.Subnet.IsValid() && !slices.ContainsFunc(addrs, attached) {
-			notes = append(notes, cluster.Problem{
-				Object: cluster.KindPod.Named(p.Namespace + "/" + p.Name), Field: "status.podIPs", Reason: cluster.Misconfigured, Effect: cluster.Bypass,
-				Message: fmt.Sprintf("no interface of Node %s is in %s: give the containers' bridge network this subnet, or correct the Pod; "+
-					"Podman creates the bridge with the first container", p.Node, p.Subnet),
-			})
+			notes = append(notes, cluster.SubnetAbsent.OnField(cluster.KindPod.Named(p.Namespace+"/"+p.Name),
+				"status.podIPs", fmt.Sprintf(
+					"no interface of Node %s is in %s: give the containers' bridge network this subnet, or correct the Pod; "+
+						"Podman creates the bridge with the first container", p.Node, p.Subnet)))
 		}
 	}
 	return notes

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/agent/replies"
@@ -20,6 +21,8 @@ func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 	out.Paths, out.Kernel.Unanswered = a.paths.probeAll(ctx, func() *replies.Flows { return flows })
 	out.Kernel.TunnellingPods = cluster.SortedAddrs(flows.Tunnelling) // pods that send VXLAN or Geneve through a VIP
 	out.Kernel.Refragments = refragments(a.cfg.Tunnel.Device)         // br_netfilter has fragmented IPv6 datagrams for the tunnel
+	// The status has the results of older probes.
+	out.Problems = slices.DeleteFunc(out.Problems, func(p cluster.Problem) bool { return p.Is(cluster.PathMTUSmall) })
 	out.Kernel.BypassedWireGuard = bypassedWireGuard(a.cfg.NodeIP, out.Paths)
 	view, _ := a.view.Snapshot()
 	out.Size = doctor.Size{Nodes: len(view.Nodes), WatchesAllNodes: a.nodeWatch != nil && a.nodeWatch.AlwaysWatchesAllNodes()}

@@ -7,11 +7,18 @@ import (
 )
 
 // holdAdvice has a message for each drop counter that shows a mistake in a route.
-var holdAdvice = []struct{ counter, message string }{
-	{steer.ByClusterIP, "connections to a route's destination were rejected, because it is a Service's address and routes match after Service DNAT: " +
-		"list the addresses of the Service's endpoints in the route"},
-	{steer.InPodPool, "connections to a route's destination were dropped, because it is inside the pod pool, where routes steer only hostnames " +
-		"and CIDRs of at most 256 addresses: list the partner in that form, add it to except, or narrow --pod-pool"},
+var holdAdvice = []struct {
+	counter string
+	kind    *cluster.ProblemKind
+	message string
+}{
+	{steer.ByClusterIP, cluster.DestinationIsClusterIP,
+		"connections to a route's destination were rejected, because it is a Service's address and routes match after Service " +
+			"DNAT: " +
+			"list the addresses of the Service's endpoints in the route"},
+	{steer.InPodPool, cluster.DestinationInPodPool,
+		"connections to a route's destination were dropped, because it is inside the pod pool, where routes steer only hostnames " +
+			"and CIDRs of at most 256 addresses: list the partner in that form, add it to except, or narrow --pod-pool"},
 }
 
 // describeHolds adds a note for each of these counters that is not zero. It adds notes instead of problems, because a counter
@@ -19,7 +26,7 @@ var holdAdvice = []struct{ counter, message string }{
 func describeHolds(s *status.Status, _ cluster.Plan) {
 	for _, advice := range holdAdvice {
 		if s.Dropped[advice.counter].Packets > 0 {
-			s.Notes = append(s.Notes, cluster.Problem{Object: cluster.KindNode.Named(s.Node), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: advice.message})
+			s.Notes = append(s.Notes, advice.kind.On(cluster.KindNode.Named(s.Node), advice.message))
 		}
 	}
 }

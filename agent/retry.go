@@ -67,9 +67,8 @@ func (r *retrier) describe(s *status.Status, _ cluster.Plan) {
 		flag = "--request-retry"
 	}
 	problem := func(format string, args ...any) {
-		s.Problems = append(s.Problems, cluster.Problem{
-			Object: cluster.KindNode.Named(r.node), Field: flag, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...),
-		})
+		s.Problems = append(s.Problems, cluster.RetryUnavailable.OnField(cluster.KindNode.Named(r.node), flag, fmt.Sprintf(
+			format, args...)))
 	}
 	r.mu.Lock()
 	failed := r.failed

@@ -28,11 +28,10 @@ func routingProblems(kernel *vxlan.Applier, device string, want *wanted, applyEr
 		if err != nil || kernelRoute.Device == device { // other checks report a missing table or device
 			continue
 		}
-		problems = append(problems, cluster.Problem{
-			Object: cluster.KindInterface.Named(device), Reason: cluster.Misconfigured, Effect: cluster.Drop,
-			Message: fmt.Sprintf("does not receive the traffic of selected pods for VIP %s: routing table %d sends it to %s, "+
-				"where it is dropped; an ip rule of other software comes first: remove that rule, or lower --rule-priority", w.VIP, kernelRoute.Table, kernelRoute.Device),
-		})
+		problems = append(problems, cluster.IPRuleDiverts.On(cluster.KindInterface.Named(device), fmt.Sprintf(
+			"does not receive the traffic of selected pods for VIP %s: routing table %d sends it to %s, "+
+				"where it is dropped; an ip rule of other software comes first: remove that rule, or lower --rule-priority", w.VIP,
+			kernelRoute.Table, kernelRoute.Device)))
 	}
 	return problems
 }
@@ -46,11 +45,10 @@ func replyProblems(kernel *vxlan.Applier, node string, plan cluster.Plan) (probl
 			continue
 		}
 		if _, err := kernel.Lookup(cluster.SampleAddr(r.Destinations[i].CIDR), 0); errors.Is(err, unix.ENETUNREACH) {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured, Effect: cluster.Drop,
-				Message: fmt.Sprintf("has no route to %s, a destination of EgressRoute %s, so its reverse-path filter drops the replies: give the node a default route",
-					r.Destinations[i].CIDR, r.Name),
-			})
+			problems = append(problems, cluster.NodeLacksRoute.On(cluster.KindNode.Named(node), fmt.Sprintf(
+				"has no route to %s, a destination of EgressRoute %s, so its reverse-path filter drops the replies: "+
+					"give the node a default route",
+				r.Destinations[i].CIDR, r.Name)))
 		}
 	}
 	return problems

@@ -143,9 +143,7 @@ func (e *segmentEndpoint) describe(s *status.Status, _ cluster.Plan) {
 		s.Problems = cluster.SortProblems(append(s.Problems, peers.Problems()...))
 	}
 	if err := e.loop.Err(); err != nil {
-		s.Problems = append(s.Problems, cluster.Problem{
-			Object: cluster.KindInterface.Named(vip.SegmentOf(e.cfg.VIPs)), Reason: cluster.Misconfigured, Effect: cluster.Drop,
-			Message: "cannot set up the gateways' segment: " + strings.ReplaceAll(err.Error(), "\n", "; "),
-		})
+		s.Problems = append(s.Problems, cluster.SegmentNotSetUp.On(cluster.KindInterface.Named(vip.SegmentOf(e.cfg.VIPs)),
+			"cannot set up the gateways' segment: "+strings.ReplaceAll(err.Error(), "\n", "; ")))
 	}
 }

@@ -96,11 +96,9 @@ func (a *Agent) sourcesPart() part {
 			}
 			s.Notes = append(s.Notes, a.podPorts.Notes(a.cfg.NodeName)...)
 			if nft.LacksReversePath() {
-				s.Notes = append(s.Notes, cluster.Problem{
-					Object: cluster.KindNode.Named(a.cfg.NodeName), Reason: cluster.Misconfigured,
-					Message: "pods can send with the address of a node, a VIP or a selected pod, unless the CNI checks sources: " +
-						"the kernel lacks CONFIG_NFT_FIB_IPV4: drop NET_RAW and NET_ADMIN from this node's pods",
-				})
+				s.Notes = append(s.Notes, cluster.SourcesUnchecked.On(cluster.KindNode.Named(a.cfg.NodeName),
+					"pods can send with the address of a node, a VIP or a selected pod, unless the CNI checks sources: "+
+						"the kernel lacks CONFIG_NFT_FIB_IPV4: drop NET_RAW and NET_ADMIN from this node's pods"))
 			}
 		},
 	}

@@ -58,11 +58,9 @@ func (s *dropWatch) problems(node string) []cluster.Problem {
 	if !s.persistent() {
 		return nil
 	}
-	return []cluster.Problem{{
-		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured, Effect: cluster.Drop,
-		Message: "keeps dropping packets to routes' destinations from addresses in its pod CIDR that no Pod has (" + steer.UnknownPod + "): " +
-			"on a plain host, add a Pod for the container or its subnet; otherwise check the agent's --source and --pod-cidr",
-	}}
+	return []cluster.Problem{cluster.UnknownSender.On(cluster.KindNode.Named(node),
+		"keeps dropping packets to routes' destinations from addresses in its pod CIDR that no Pod has ("+steer.UnknownPod+"): "+
+			"on a plain host, add a Pod for the container or its subnet; otherwise check the agent's --source and --pod-cidr")}
 }
 
 // unknownSourcesPart reports lasting drops of packets from unknown pod addresses, and from a gateway that is missing from
@@ -84,10 +82,9 @@ func (a *Agent) unknownSourcesPart() part {
 	problems := func() []cluster.Problem {
 		found := pods.problems(a.cfg.NodeName)
 		if gateways.persistent() {
-			found = append(found, cluster.Problem{
-				Object: cluster.KindNode.Named(a.cfg.NodeName), Field: "--outside-gateways", Reason: cluster.Misconfigured, Effect: cluster.Drop,
-				Message: "the node keeps dropping tunnel packets from an unlisted address (" + steer.UnknownSender + "): list each gateway's address, and allow no NAT between gateways and nodes",
-			})
+			found = append(found, cluster.UnknownGateway.OnField(cluster.KindNode.Named(a.cfg.NodeName), "--outside-gateways",
+				"the node keeps dropping tunnel packets from an unlisted address ("+steer.UnknownSender+"): "+
+					"list each gateway's address, and allow no NAT between gateways and nodes"))
 		}
 		return found
 	}

@@ -9,9 +9,6 @@ import (
 // A block is a CIDR of further egress IPs that moves with a VIP. Each gateway and agent gets the blocks from its own --vip
 // flag. This file lets them compare their blocks, and builds the Problems that report a difference.
 
-// Undelivered is a Problem's Reason if a router does not send a block's packets to the gateways.
-const Undelivered Reason = "Undelivered"
-
 // Encode encodes the blocks for the other gateways. Each item has the address length in bytes, the prefix length, the VIP and
 // the block's first address.
 func (b Blocks) Encode() (advert []byte) {
@@ -56,22 +53,23 @@ func (p Plan) CompareBlocks(vip netip.Addr, self, other, holder string, theirs n
 		}
 		return "no block"
 	}
-	problem := Problem{Object: KindVIP.Named(vip.String()), Field: "--vip", Reason: Misconfigured}
+	kind := BlocksDiffer
 	effect := ""
 	fix := "give all gateways the same --vip"
 	switch {
 	case p.usesAddrOnlyIn(theirs, own):
-		problem.Harm = Block.Of(vip) // ranks this gateway lower as a holder of the VIP
+		kind = BlockMissingHere
 		effect = ", so " + self + " cannot serve some routes"
 	case p.usesAddrOnlyIn(own, theirs) && other == holder:
-		problem.Effect = Drop
+		kind = BlockMissingOnHolder
 		effect = ", so the holder " + other + " drops the traffic of some routes"
 		fix = "move the VIP with `sallyport handover`, and " + fix
 	case p.usesAddrOnlyIn(own, theirs):
 		effect = ", so " + other + " cannot serve some routes"
 	}
-	problem.Message = fmt.Sprintf("gateway %s has %s and gateway %s has %s%s: %s", other, describe(theirs), self, describe(own), effect, fix)
-	return problem
+	message := fmt.Sprintf("gateway %s has %s and gateway %s has %s%s: %s", other, describe(theirs), self, describe(own),
+		effect, fix)
+	return kind.OnField(KindVIP.Named(vip.String()), "--vip", message).Harming(vip)
 }
 
 // SufficientBlocks tells which blocks an agent may be configured with for the VIP, and still work. While a change of the block's
@@ -91,7 +89,7 @@ func (p Plan) SufficientBlocks(vip netip.Addr, hostBits int) (ids []uint16) {
 
 // AgentsWithoutBlock returns the Problem of an object whose pods are on nodes whose agents do not know the VIP's block.
 func (p Plan) AgentsWithoutBlock(object Object, vip netip.Addr, nodes []string) Problem {
-	return Problem{Object: object, Reason: Outdated, Effect: Bypass, Message: fmt.Sprintf(
+	return AgentLacksBlock.On(object, fmt.Sprintf(
 		"the agent on Node %s does not know the block %s, so pods there cannot use its addresses: give the agent the gateways' --vip"+firewallAdvice,
-		abbreviate(nodes), p.Blocks[vip])}
+		abbreviate(nodes), p.Blocks[vip]))
 }

@@ -216,19 +216,11 @@ func (p *Plan) ReservePort(protocol Protocol, port uint16, otherUse string) []Pr
 		if c.Protocol != protocol || c.Port != port {
 			return false
 		}
-		found.add(KindService.Named(c.Service), fmt.Sprintf("spec.ports[port=%d]", c.Port), PortTaken,
+		found.add(KindService.Named(c.Service), fmt.Sprintf("spec.ports[port=%d]", c.Port), CallbackPortTaken,
 			"%s %d of %s is %s: choose another port", strings.ToUpper(c.Protocol.String()), c.Port, c.VIP, otherUse)
 		return true
 	})
 	return found
 }
-
-// Reasons of Problems of Services.
-const (
-	PortTaken  Reason = "PortTaken"  // another Service has the port of the VIP
-	NodePorts  Reason = "NodePorts"  // node ports bypass the list of callers
-	NoReadyPod Reason = "NoReadyPod" // no pod is ready to answer
-	Unreached  Reason = "Unreached"  // a node does not let callers reach its pods
-)
 
 func serviceObject(s *Service) Object { return KindService.Named(s.Namespace + "/" + s.Name) }

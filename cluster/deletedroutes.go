@@ -173,9 +173,10 @@ func (v DeletedRoutes) Notes(plan Plan) []Problem {
 		switch {
 		case r.Pods == 0 || !slices.ContainsFunc(v.Routes, func(gone Route) bool { return gone.Name == r.Name }):
 		case r.FailOpen:
-			found.drop(routeObject(r.Name), "", UnknownRoute, "the route was deleted, and its terminating pods cannot open connections to its destinations: wait until they have ended")
+			found.add(routeObject(r.Name), "", RouteDeleted,
+				"the route was deleted, and its terminating pods cannot open connections to its destinations: wait until they have ended")
 		default:
-			found.drop(routeObject(r.Name), "", UnknownRoute,
+			found.add(routeObject(r.Name), "", RouteDeleted,
 				"the route was deleted, and its pods cannot open connections to its destinations for %s: create it again, or wait", DeletedRouteBlocksFor)
 		}
 	}

@@ -14,7 +14,7 @@ func UnknownVoters(gateway string, voteOnly []string, nodes []Node) []Problem {
 	var found problems
 	for _, name := range voteOnly {
 		if name != "" && !slices.ContainsFunc(nodes, func(n Node) bool { return n.Name == name }) {
-			found.add(KindGateway.Named(gateway), "--vote-only", Misconfigured,
+			found.add(KindGateway.Named(gateway), "--vote-only", VoterUnknown,
 				"there is no Node %q, so the name keeps no gateway from holding VIPs: give the name of the voter's Node", name)
 		}
 	}
@@ -27,7 +27,7 @@ func UnknownZones(s Snapshot) []Problem {
 	var found problems
 	for _, vip := range slices.SortedFunc(maps.Keys(s.VIPZones), netip.Addr.Compare) {
 		if zone := s.VIPZones[vip]; !slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.Zone == zone }) {
-			found.add(KindVIP.Named(vip.String()), "--vip", Misconfigured,
+			found.add(KindVIP.Named(vip.String()), "--vip", ZoneUnknown,
 				"no Node is in zone %q, so no pod or gateway prefers the VIP: give the value of the Nodes' label topology.kubernetes.io/zone", zone)
 		}
 	}

@@ -79,7 +79,7 @@ func planImplied(r *Route, own ownAddresses, pods []podAddr, apiServers []netip.
 			continue
 		}
 		if pod := firstInside(d, pods); pod != nil {
-			found.add(routeObject(r.Name), d.field(0), Misconfigured,
+			found.add(routeObject(r.Name), d.field(0), RouteMatchesPods,
 				"implies %s, which contains %s of Pod %s/%s, which is in no node's pod CIDR, so pod-to-pod traffic would match this route: list %[1]s, with the pod network in except",
 				d.CIDR, pod.addr, pod.pod.Namespace, pod.pod.Name)
 		}

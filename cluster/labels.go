@@ -18,7 +18,8 @@ func reportForeignLabels(routes []*Route, pods []Pod, found *problems) {
 			if advice == "" || slices.ContainsFunc(pods, func(p Pod) bool { _, has := p.Labels[key]; return has }) {
 				continue
 			}
-			found.add(routeObject(r.Name), "spec.podSelector", Misconfigured, "no pod has the label %s, which is %s, so podSelector selects none: %s", key, origin, advice)
+			found.add(routeObject(r.Name), "spec.podSelector", SelectorHasForeignLabel,
+				"no pod has the label %s, which is %s, so podSelector selects none: %s", key, origin, advice)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func MisplacedVIPs(s Snapshot, heldThere func(vip netip.Addr, node string) bool)
 				wrong[vip] = misplaced(s.Nodes, vip, heldThere)
 			}
 			for _, message := range wrong[vip] {
-				found.add(routeObject(r.Name), r.vipField(), Misconfigured, "%s", message)
+				found.add(routeObject(r.Name), r.vipField(), RouteVIPMisplaced, "%s", message)
 			}
 		}
 	}
@@ -33,7 +33,7 @@ func DestinationsInServiceCIDR(s Snapshot) []Problem {
 	for _, r := range s.resolved() {
 		for i, d := range r.Destinations {
 			if in := slices.IndexFunc(s.ServiceRanges, func(p netip.Prefix) bool { return covers(p, d.CIDR) }); in >= 0 {
-				found.add(routeObject(r.Name), d.field(i), Misconfigured,
+				found.add(routeObject(r.Name), d.field(i), DestinationInServiceCIDR,
 					"%s is in the cluster's Service CIDR (%s), but routes match after Service DNAT: list the addresses of the Service's endpoints", d.text(), s.ServiceRanges[in])
 			}
 		}

@@ -6,18 +6,6 @@ import (
 	"strings"
 )
 
-// OneFamily is the reason of a note about what a route does to one address family only.
-const OneFamily Reason = "OneFamily"
-
-// Unanswered is the reason of a note about traffic that gets no reply, where the fault may lie outside Sallyport.
-const Unanswered Reason = "Unanswered"
-
-// PartnerFails is the reason of the problem that a route's destination has stopped answering.
-const PartnerFails Reason = "PartnerFails"
-
-// KeysDiffer is the reason of a note or a problem about gateways whose gossip keys differ, as in the middle of a key rotation.
-const KeysDiffer Reason = "KeysDiffer"
-
 // Notes returns what may surprise the author of a route, about its address families, selectors and wildcards. Notes
 // are not errors: each case may be intended. The Snapshot must have the pods of all nodes.
 func Notes(s Snapshot) []Problem {
@@ -44,7 +32,7 @@ func Notes(s Snapshot) []Problem {
 			if r.VIP().Is6() {
 				lacks = "IPv4"
 			}
-			found.add(routeObject(r.Name), "spec.destinations", OneFamily,
+			found.add(routeObject(r.Name), "spec.destinations", FamilyBlocked,
 				"blocked for the route's pods, because the route has no %s VIP: %s; dual-stack clients fall back to the other address family at once", lacks, strings.Join(blocked, ", "))
 		}
 		// If the pods have both families and the route lists only one, say what happens to the other. found.bypass is found.add
@@ -56,11 +44,11 @@ func Notes(s Snapshot) []Problem {
 			}
 			switch {
 			case !hasDefaultCIDR:
-				found.bypass(routeObject(r.Name), "spec.destinations", OneFamily,
+				found.add(routeObject(r.Name), "spec.destinations", FamilyNotCovered,
 					"only %s CIDRs, but the cluster's pods also have %s: connections to a partner's %[2]s address use the node's IP; add the partner's %[2]s CIDR, which is blocked if the route has no %[2]s VIP",
 					has, lacks)
 			case len(addrsOfFamily(!families[true], r.VIPs)) == 0: // no VIP of the other family
-				found.add(routeObject(r.Name), "spec.destinations", OneFamily,
+				found.add(routeObject(r.Name), "spec.destinations", FamilyBlocked,
 					"all %s addresses imply all public %s addresses, which are blocked for the route's pods, because the route has no %[2]s VIP; dual-stack clients fall back to %[1]s at once",
 					has, lacks)
 			}
@@ -93,10 +81,10 @@ func (s Snapshot) noteUnmatchedSelectors(found *problems) {
 		admits := sel.admits[i] // the route's namespaceSelector
 		switch {
 		case !admits.empty() && !slices.ContainsFunc(s.Namespaces, func(ns Namespace) bool { return admits.matches(ns.Labels) }):
-			found.bypass(routeObject(r.Name), "spec.namespaceSelector", UnknownNamespace,
+			found.add(routeObject(r.Name), "spec.namespaceSelector", SelectsNoNamespace,
 				"matches no namespace, so the route selects no pods: label the namespace, or correct the selector")
 		case r.PodSelector != nil && !selects[i]:
-			found.bypass(routeObject(r.Name), "spec.podSelector", Misconfigured,
+			found.add(routeObject(r.Name), "spec.podSelector", SelectsNoPod,
 				"matches no pod in the permitted namespaces: pods use the node's IP until their labels match")
 		}
 	}

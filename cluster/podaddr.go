@@ -83,7 +83,7 @@ func (s *selection) podAddrs(pods []Pod, nonPod nonPodAddrs) []podAddr {
 		}
 		if p.HostNetwork {
 			if len(c.all) > 0 {
-				s.found.bypass(podObject(p), "spec.hostNetwork", HostNetwork,
+				s.found.add(podObject(p), "spec.hostNetwork", PodHasHostAddress,
 					"the pod shares its node's address, so %s cannot steer its traffic: remove hostNetwork, or remove the route from the pod", s.describeRoutes(c.all))
 			}
 			continue
@@ -91,7 +91,7 @@ func (s *selection) podAddrs(pods []Pod, nonPod nonPodAddrs) []podAddr {
 		for _, addr := range p.Addrs {
 			if whose := nonPod.describe(addr); whose != "" {
 				if len(c.all) > 0 {
-					s.found.bypass(podObject(p), "status.podIPs", HostNetwork,
+					s.found.add(podObject(p), "status.podIPs", PodHasHostAddress,
 						"%s is %s, so %s cannot steer the pod's traffic: correct the address, or use sallyport proxy for a process on the host's network",
 						addr, whose, s.describeRoutes(c.all))
 				}
@@ -219,10 +219,12 @@ func (s *selection) resolveDispute(claimants []podAddr) (first podAddr, routes [
 			switch {
 			case comparePods(c.pod, first.pod) == 0:
 			case c.pod.isHandWritten() && first.pod.isHandWritten():
-				s.found.drop(podObject(first.pod), "status.podIPs", Duplicate, "%s is also the address of %s; %s: give each Pod its own addresses, and each host its own subnet",
+				s.found.add(podObject(first.pod), "status.podIPs", PodAddressShared,
+					"%s is also the address of %s; %s: give each Pod its own addresses, and each host its own subnet",
 					sharedAddrs(first, c), podObject(c.pod), consequence)
 			default:
-				s.found.drop(podObject(first.pod), "status.podIPs", Duplicate, "%s is also the address of %s; %s: delete the pod that no longer runs",
+				s.found.add(podObject(first.pod), "status.podIPs", PodAddressShared,
+					"%s is also the address of %s; %s: delete the pod that no longer runs",
 					sharedAddrs(first, c), podObject(c.pod), consequence)
 			}
 		}
@@ -235,11 +237,13 @@ func (s *selection) reportNoTunnelEnd(c podAddr, nodes map[string]*Node) {
 	const consequence = "replies to the pod cannot be sent"
 	switch n := nodes[c.pod.Node]; {
 	case c.pod.Node == "":
-		s.found.drop(podObject(c.pod), "spec.nodeName", UnknownNode, "%s has an address but no node, %s: set spec.nodeName", podObject(c.pod), consequence)
+		s.found.add(podObject(c.pod), "spec.nodeName", PodNodeUnknown,
+			"%s has an address but no node, %s: set spec.nodeName", podObject(c.pod), consequence)
 	case n == nil:
-		s.found.drop(podObject(c.pod), "spec.nodeName", UnknownNode, "there is no Node %s, %s: add the Node, or correct spec.nodeName", c.pod.Node, consequence)
+		s.found.add(podObject(c.pod), "spec.nodeName", PodNodeUnknown,
+			"there is no Node %s, %s: add the Node, or correct spec.nodeName", c.pod.Node, consequence)
 	default:
-		s.found.drop(podObject(c.pod), "spec.nodeName", UnknownNode,
+		s.found.add(podObject(c.pod), "spec.nodeName", PodNodeUnknown,
 			"Node %s has no address of the family of %s, %s: add an InternalIP to its status.addresses", c.pod.Node, c.pod.addrAsWritten(c.addr), consequence)
 	}
 }

@@ -10,26 +10,14 @@ import (
 // problems collects the Problems that the checks of this package find.
 type problems []Problem
 
-func (ps *problems) add(object Object, field string, reason Reason, format string, args ...any) {
-	*ps = append(*ps, Problem{Object: object, Field: field, Reason: reason, Message: fmt.Sprintf(format, args...)})
+func (ps *problems) add(object Object, field string, kind *ProblemKind, format string, args ...any) {
+	*ps = append(*ps, kind.OnField(object, field, fmt.Sprintf(format, args...)))
 }
 
 // note adds a Problem that may be intended, so that `sallyport check` prints it but does not fail.
-func (ps *problems) note(object Object, field string, reason Reason, format string, args ...any) {
-	ps.add(object, field, reason, format, args...)
+func (ps *problems) note(object Object, field string, kind *ProblemKind, format string, args ...any) {
+	ps.add(object, field, kind, format, args...)
 	(*ps)[len(*ps)-1].Note = true
-}
-
-// bypass adds a Problem that lets traffic leave without the VIP.
-func (ps *problems) bypass(object Object, field string, reason Reason, format string, args ...any) {
-	ps.add(object, field, reason, format, args...)
-	(*ps)[len(*ps)-1].Effect = Bypass
-}
-
-// drop adds a Problem for which traffic is dropped.
-func (ps *problems) drop(object Object, field string, reason Reason, format string, args ...any) {
-	ps.add(object, field, reason, format, args...)
-	(*ps)[len(*ps)-1].Effect = Drop
 }
 
 // SortProblems returns the problems sorted and without duplicates. Two problems that differ only in their Effect, as when an

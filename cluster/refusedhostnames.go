@@ -30,7 +30,7 @@ func (p Plan) RefusedHostnameProblems(node string) []Problem {
 	var found problems
 	for _, r := range p.Routes {
 		if len(r.Hosts) > 0 && r.Pods > 0 {
-			found.drop(routeObject(r.Name), "spec.destinations", Misconfigured,
+			found.add(routeObject(r.Name), "spec.destinations", HostnameRulesRefused,
 				"the kernel of Node %s refuses the rules for hostnames, so the node blocks the route's pods outside their known destinations: "+
 					"see the agent's log for the kernel's error, and upgrade the kernel or list CIDRs instead", node)
 		}

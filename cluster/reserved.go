@@ -73,8 +73,8 @@ func (r reserved) containing(addr netip.Addr) (reservedRange, bool) {
 // check validates d, the route's destination at index i, and adds its problems to found. It returns d with its exceptions
 // normalized, and false if no address of d can ever match. pods are the pod addresses that lie in no reserved range.
 func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, found *problems) (Destination, bool) {
-	problem := func(reason Reason, format string, args ...any) {
-		found.add(routeObject(route.Name), d.field(i), reason, format, args...)
+	problem := func(kind *ProblemKind, format string, args ...any) {
+		found.add(routeObject(route.Name), d.field(i), kind, format, args...)
 	}
 	if in, ok := r.containing(d.CIDR.Addr()); ok && covers(in.Prefix, d.CIDR) {
 		advice := "remove it"
@@ -83,16 +83,18 @@ func (r reserved) check(route *Route, i int, d Destination, pods []podAddr, foun
 		if in.what == internalCIDR && d.CIDR.Addr().BitLen()-d.CIDR.Bits() > mostPartnerHostBits {
 			advice += ", or split it into CIDRs of 256 addresses if it is a partner inside the pod pool, which the nodes block meanwhile"
 		}
-		problem(Misconfigured, "%s is in %s (%s), which is excluded from all routes: %s", d.text(), in.what, in.Prefix, advice)
+		problem(DestinationExcluded, "%s is in %s (%s), which is excluded from all routes: %s", d.text(), in.what, in.Prefix, advice)
 		return d, false
 	}
 	d.Except = normalize(d.Except)
 	if fullyExcepted(d.CIDR, d.Except, d.excluded) { // d.excluded has the cluster's own ranges inside d.CIDR
-		problem(Misconfigured, "nothing is left of %s after its exceptions and the cluster's own addresses are excluded: remove it, or shorten except", d.text())
+		problem(DestinationExcluded, "nothing is left of %s after its exceptions and the cluster's own addresses are excluded: "+
+			"remove it, or shorten except", d.text())
 		return d, false
 	}
 	if pod := firstInside(d, pods); pod != nil {
-		problem(Misconfigured, "%s contains %s of Pod %s/%s, which is in no node's pod CIDR, so pod-to-pod traffic would match this route: add the pod network to except",
+		problem(RouteMatchesPods, "%s contains %s of Pod %s/%s, which is in no node's pod CIDR, "+
+			"so pod-to-pod traffic would match this route: add the pod network to except",
 			d.text(), pod.addr, pod.pod.Namespace, pod.pod.Name)
 	}
 	return d, true

@@ -141,7 +141,8 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 
 func (s *selection) addNamespace(n Namespace) {
 	if other := s.namespaces[n.Name]; other != nil {
-		s.found.add(namespaceObject(n.Name), "", Duplicate, "there are two Namespaces %s, only one is used: remove one", n.Name)
+		s.found.add(namespaceObject(n.Name), "", ObjectDuplicated,
+			"there are two Namespaces %s, only one is used: remove one", n.Name)
 		if other.sortKey() > n.sortKey() { // so that all hosts choose the same one, in whatever order they read them
 			other.Namespace = n
 		}
@@ -230,12 +231,13 @@ func (s *selection) report(object Object, namespace string, w unusableRoute) {
 	switch w.reason {
 	case UnknownRoute:
 		s.missingRouteMentions[w.name] = append(s.missingRouteMentions[w.name], mention{len(*s.found), namespace})
-		s.found.drop(object, annotationField, w.reason, "there is no EgressRoute %s: create it, or correct the annotation", w.name)
+		s.found.add(object, annotationField, AnnotationUnknownRoute,
+			"there is no EgressRoute %s: create it, or correct the annotation", w.name)
 	case UnknownNamespace:
-		s.found.drop(object, annotationField, w.reason,
+		s.found.add(object, annotationField, NamespaceUnknown,
 			"Namespace %s is unknown, so EgressRoute %s cannot allow it: add the Namespace with its labels", namespace, w.name)
 	default:
-		s.found.drop(object, annotationField, w.reason,
+		s.found.add(object, annotationField, NamespaceNotAllowed,
 			"EgressRoute %s does not allow namespace %s: remove the route from the annotation, or name one that allows the namespace", w.name, namespace)
 	}
 }

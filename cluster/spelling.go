@@ -11,9 +11,6 @@ import (
 // Pods and Namespaces name their routes in the annotation sallyport.dev/egress-routes. This file detects typos in its key and
 // in the routes' names, and suggests the correct spelling.
 
-// UnknownAnnotation is the reason of a Problem about a misspelt key of the annotation that names routes.
-const UnknownAnnotation Reason = "UnknownAnnotation"
-
 // mostSuggestions limits the unknown names that are compared with every route, because anybody who can annotate a pod can
 // create any number of them.
 const mostSuggestions = 32
@@ -42,7 +39,8 @@ func resemblesAnnotation(key string) bool {
 
 // reportMisspeltKey adds a Problem with the effect Drop: the pods' traffic out of the cluster is dropped (HoldRouteless).
 func (s *selection) reportMisspeltKey(object Object, key string) {
-	s.found.drop(object, "metadata.annotations["+key+"]", UnknownAnnotation, "this key is unknown, and selects no route: did you mean %s?", annotation)
+	s.found.add(object, "metadata.annotations["+key+"]", AnnotationMisspelt,
+		"this key is unknown, and selects no route: did you mean %s?", annotation)
 }
 
 // reportLabel is called for an object that has sallyport.dev/egress-routes as a label, but not as an annotation. It reports
@@ -54,7 +52,8 @@ func (s *selection) reportLabel(object Object) {
 	}
 	// s.podLabelKeys are the label keys of all podSelectors, and s.admits are the namespaceSelectors.
 	if !slices.Contains(s.podLabelKeys, annotation) && !slices.ContainsFunc(s.admits, selectsByIt) {
-		s.found.drop(object, "metadata.labels["+annotation+"]", UnknownAnnotation, "this label selects no route: move it to metadata.annotations")
+		s.found.add(object, "metadata.labels["+annotation+"]", AnnotationAsLabel,
+			"this label selects no route: move it to metadata.annotations")
 	}
 }
 

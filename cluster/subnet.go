@@ -80,7 +80,7 @@ func (s Snapshot) noteSharedPodCIDRs(found *problems) {
 		case !outer.Overlaps(c.Prefix):
 			outer = c
 		case outer.node != c.node:
-			found.add(nodeObject(c.node), "spec.podCIDRs", Duplicate,
+			found.add(nodeObject(c.node), "spec.podCIDRs", PodCIDRsOverlap,
 				"%s overlaps %s of Node %s, and gateways drop the traffic of an address that pods on two nodes have: give each node its own subnet", c.Prefix, outer.Prefix, outer.node)
 		}
 	}
@@ -95,7 +95,7 @@ func (s Snapshot) noteSubnetsOutsidePodCIDRs(found *problems) {
 				return n.Name == p.Node && len(n.PodCIDRs) > 0 && !slices.ContainsFunc(n.PodCIDRs, subnet.Overlaps)
 			}
 			if slices.ContainsFunc(s.Nodes, lacks) {
-				found.bypass(podObject(p), "status.podIPs", Misconfigured,
+				found.add(podObject(p), "status.podIPs", SubnetOutsidePodCIDR,
 					"%s is in no pod CIDR of Node %s: correct the subnet or spec.nodeName, or add the subnet to the Node's podCIDRs", subnet, p.Node)
 			}
 		}

@@ -92,14 +92,14 @@ func (h UnknownPodRanges) Problems(routes []Route, node string, v6 bool) []Probl
 	switch {
 	case len(h.Ranges) == 0 && len(h.Known) == 0:
 	case len(h.Ranges) == 0:
-		found.add(nodeObject(node), "spec.podCIDRs", Misconfigured,
+		found.add(nodeObject(node), "spec.podCIDRs", PodCIDRUnknown,
 			"the node has no pod CIDR, so new pods wait while the agent is down, or without the CNI plugin use the node's IP at first: give the agent --pod-cidr, or set the Node's podCIDRs")
 	case len(outside) > 0:
 		var ranges []string
 		for _, r := range h.Ranges {
 			ranges = append(ranges, r.String())
 		}
-		found.add(nodeObject(node), "spec.podCIDRs", Misconfigured,
+		found.add(nodeObject(node), "spec.podCIDRs", PodCIDRUnknown,
 			"%s is outside the node's pod CIDR %s, so new pods there wait while the agent is down, or without the CNI plugin use the node's IP at first: "+
 				"give the agent --pod-cidr with all CIDRs that this node's pods use",
 			describeAddrs(outside), strings.Join(ranges, ","))

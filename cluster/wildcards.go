@@ -59,7 +59,7 @@ func TooManyWildcards(s Snapshot) []Problem {
 	}
 	slices.Sort(all)
 	if rules := WildcardRules(slices.Compact(all)); rules > MostWildcardRules {
-		found.add(routeObject(largest), "spec.destinations", Misconfigured,
+		found.add(routeObject(largest), "spec.destinations", WildcardsOverLimit,
 			"the wildcards of all routes need %d rules, and the limit is %d, so pods with FQDN destinations resolve no name at all while their node's agent is down: "+
 				"use fewer wildcards, or * in place of **", rules, MostWildcardRules)
 	}

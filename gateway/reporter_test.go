@@ -30,10 +30,14 @@ func TestAnAuditWithoutALogIsRemarkedInTheConditions(t *testing.T) {
 func TestAFaultDropsTrafficOnlyOnTheHolder(t *testing.T) {
 	held := netip.MustParseAddr("192.0.2.10")
 	other := held.Next()
+	it := cluster.Object{Name: "it"}
 	s := status.Status{
-		VIPs:     []status.VIP{{Addr: held, Held: true}, {Addr: other}},
-		Problems: []cluster.Problem{{Harm: cluster.Routing.Of(held)}, {Harm: cluster.Routing.Of(other)}, {Harm: cluster.Mover.Of(held)}, {Effect: cluster.Bypass}},
-		Notes:    []cluster.Problem{{Reason: cluster.Misconfigured}},
+		VIPs: []status.VIP{{Addr: held, Held: true}, {Addr: other}},
+		Problems: []cluster.Problem{
+			cluster.DestinationUnrouted.On(it, "").Harming(held), cluster.DestinationUnrouted.On(it, "").Harming(other),
+			cluster.MoverFailing.On(it, "").Harming(held), cluster.CNIHidesDNS.On(it, ""),
+		},
+		Notes: []cluster.Problem{cluster.ZoneUnknown.On(it, "")},
 	}
 	fillEffects(&s)
 	for i, want := range []cluster.Effect{cluster.Drop, cluster.NoEffect, cluster.NoEffect, cluster.Bypass} {

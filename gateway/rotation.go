@@ -71,9 +71,8 @@ func (r *Gateway) describeRotation(s *status.Status, _ cluster.Plan) {
 		return
 	}
 	if doubt := gossip.KeyFileDoubt(r.cfg.KeyFile); doubt != "" {
-		s.Notes = append(s.Notes, cluster.Problem{
-			Object: cluster.KindGateway.Named(r.cfg.NodeName), Field: "--gossip-key-file", Reason: cluster.Misconfigured, Message: doubt,
-		})
+		s.Notes = append(s.Notes, cluster.KeyFileDoubtful.OnField(cluster.KindGateway.Named(r.cfg.NodeName), "--gossip-key-file",
+			doubt))
 	}
 	var differing []string
 	for name, other := range r.othersKeys() {
@@ -82,14 +81,17 @@ func (r *Gateway) describeRotation(s *status.Status, _ cluster.Plan) {
 		}
 	}
 	slices.Sort(differing)
-	p := cluster.Problem{Object: cluster.KindGateway.Named(r.cfg.NodeName), Field: "--gossip-key-file", Reason: cluster.KeysDiffer}
+	self := cluster.KindGateway.Named(r.cfg.NodeName)
 	switch have := fmt.Sprintf("this gateway has the keys %s, and %s", strings.Join(state.inFile, ","), strings.Join(differing, ", ")); {
 	case len(differing) == 0:
 	case len(state.waitsFor) > 0:
-		p.Message = have + ": this gateway keeps using a former key, or " + strings.Join(state.waitsFor, " and ") + " would be cut off: give all gateways the same key file"
+		p := cluster.KeyRotationWaits.OnField(self, "--gossip-key-file",
+			have+": this gateway keeps using a former key, or "+strings.Join(state.waitsFor,
+				" and ")+" would be cut off: give all gateways the same key file")
 		s.Problems = append(s.Problems, p)
 	default:
-		p.Message = "a step of a key rotation is not complete: " + have + ": begin the next step only when this note is gone"
+		p := cluster.KeyRotationIncomplete.OnField(self, "--gossip-key-file",
+			"a step of a key rotation is not complete: "+have+": begin the next step only when this note is gone")
 		s.Notes = append(s.Notes, p)
 	}
 }

@@ -46,5 +46,6 @@ func (r *Gateway) splitProblems() []cluster.Problem {
 	if err == nil || !slices.ContainsFunc(r.cfg.VIPs, func(v vip.VIP) bool { return v.Routed }) {
 		return nil
 	}
-	return []cluster.Problem{{Object: cluster.KindGateway.Named(r.cfg.NodeName), Reason: cluster.Misconfigured, Message: splitFailureEffect + ": " + err.Error()}}
+	return []cluster.Problem{cluster.GRONotSplit.On(cluster.KindGateway.Named(r.cfg.NodeName),
+		splitFailureEffect+": "+err.Error())}
 }

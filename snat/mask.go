@@ -14,9 +14,8 @@ func MaskProblems(marks tunnel.Marks) []cluster.Problem {
 	if shared == 0 {
 		return nil
 	}
-	return []cluster.Problem{{
-		Object: cluster.Object{Name: fmt.Sprintf("--mark-mask %#x", marks.Mask)}, Reason: cluster.Misconfigured,
-		Message: fmt.Sprintf("bits %#x also hold the route's ID in the ct mark, so gateways drop the traffic of some or all routes: "+
-			"give all gateways and agents a mask within 0xffff, such as 0x1f00", shared),
-	}}
+	return []cluster.Problem{cluster.MarkMaskTooWide.On(cluster.Object{Name: fmt.Sprintf("--mark-mask %#x", marks.Mask)},
+		fmt.Sprintf(
+			"bits %#x also hold the route's ID in the ct mark, so gateways drop the traffic of some or all routes: "+
+				"give all gateways and agents a mask within 0xffff, such as 0x1f00", shared))}
 }

@@ -57,17 +57,19 @@ func (r Restriction) Covers(namespace, pod, route string, ports Resource) bool {
 // Problem describes the restriction. It names nothing of another namespace, so it may go into a pod's Event.
 func (r Restriction) Problem() cluster.Problem {
 	if r.Route != "" {
-		return cluster.Problem{Object: cluster.KindPod.Named(r.Pod.Namespace + "/" + r.Pod.Name), Reason: cluster.OverLimit, Effect: cluster.Drop, Message: fmt.Sprintf(
-			"has %d open connections and EgressRoute %s allows %d, so its new connections are rejected: close some, or raise spec.limits.connectionsPerPod", r.PodHolds, r.Route, r.Size)}
+		return cluster.PodOverLimit.On(cluster.KindPod.Named(r.Pod.Namespace+"/"+r.Pod.Name), fmt.Sprintf(
+			"has %d open connections and EgressRoute %s allows %d, so its new connections are rejected: close some, "+
+				"or raise spec.limits.connectionsPerPod", r.PodHolds, r.Route, r.Size))
 	}
-	effect := cluster.Drop
+	kind := cluster.NamespaceOverShare
 	consequence := "its new connections are rejected"
 	if r.PerSecond > 0 {
-		effect = cluster.NoEffect
+		kind = cluster.NamespacePaced
 		consequence = fmt.Sprintf("it may open at most %d connections a second", r.PerSecond)
 	}
-	return cluster.Problem{Object: cluster.KindNamespace.Named(r.Pod.Namespace), Reason: cluster.OverShare, Effect: effect, Message: fmt.Sprintf(
-		"holds %d of the %d %s, which other namespaces need too, so %s: look for a connection leak in pod %s, which holds %d", r.NamespaceHolds, r.Size, r.Resource, consequence, r.Pod.Name, r.PodHolds)}
+	return kind.On(cluster.KindNamespace.Named(r.Pod.Namespace), fmt.Sprintf(
+		"holds %d of the %d %s, which other namespaces need too, so %s: look for a connection leak in pod %s, which holds %d",
+		r.NamespaceHolds, r.Size, r.Resource, consequence, r.Pod.Name, r.PodHolds))
 }
 
 // restrictionChains returns the chains and sets that carry out cfg.Restrictions. It returns none until this gateway has had its

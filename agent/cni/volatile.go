@@ -34,10 +34,8 @@ func (c Config) volatileProblems() []cluster.Problem {
 	if lost[0] == c.ConfDir {
 		effect = "pods will start before this node's rules are in place"
 	}
-	return []cluster.Problem{{
-		Object: cluster.Object{Name: "CNI " + lost[0]}, Reason: cluster.Misconfigured,
-		Message: fmt.Sprintf("after a reboot %s: the files in %s are only in memory (tmpfs or ramfs): "+
+	return []cluster.Problem{cluster.CNIFilesVolatile.On(cluster.Object{Name: "CNI " + lost[0]}, fmt.Sprintf(
+		"after a reboot %s: the files in %s are only in memory (tmpfs or ramfs): "+
 			"put the container runtime's CNI directories on a disk, or set agent.cni.enabled=false and drain the node before each reboot",
-			effect, strings.Join(lost, " and ")),
-	}}
+		effect, strings.Join(lost, " and ")))}
 }

@@ -260,9 +260,9 @@ func (d *Plane) RouteProblems() (problems []cluster.Problem) {
 	why := d.SteeringError()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	effect := cluster.Drop
+	kind := cluster.CNIPreventsSteering
 	if d.ovnShared {
-		effect = cluster.Bypass
+		kind = cluster.OVNSharedGateway
 	}
 	for _, r := range d.routes {
 		if why == nil || r.Pods == 0 && !r.Exclusive {
@@ -275,23 +275,9 @@ func (d *Plane) RouteProblems() (problems []cluster.Problem) {
 		if d.blocking && r.Exclusive {
 			message += "; with eBPF host routing, exclusive is not enforced on that node"
 		}
-		problems = append(problems, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Misconfigured, Effect: effect, Message: message})
+		problems = append(problems, kind.On(cluster.KindRoute.Named(r.Name), message))
 	}
 	return problems
-}
-
-// VIPsWithProblems returns the first VIPs of the routes that have a problem. The holder of a route's first VIP writes the route's
-// conditions, and so must be told.
-func (d *Plane) VIPsWithProblems() (vips []netip.Addr) {
-	problems := d.RouteProblems()
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, r := range d.routes {
-		if slices.ContainsFunc(problems, func(p cluster.Problem) bool { return p.Object.Name == r.Name }) {
-			vips = append(vips, r.VIP())
-		}
-	}
-	return cluster.SortedAddrs(vips)
 }
 
 // Run keeps the programs attached, until the context ends. It calls reapply when the devices need an apply.

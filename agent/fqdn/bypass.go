@@ -75,13 +75,13 @@ func (b *dnsBypass) problems(node string, responseSeen bool) []cluster.Problem {
 	if responseSeen || len(b.pods) == 0 || !b.suspectPod.IsValid() {
 		return nil
 	}
-	return []cluster.Problem{{
-		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured, Effect: cluster.Bypass,
-		Message: "connections to FQDN destinations may use the node's IP: " +
-			"pod " + b.suspectPod.String() + " connects to external addresses, but no DNS response for a selected pod has passed the node's netfilter; " +
-			"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, run Docker containers with --dns, " +
-			"and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS; if the pod only uses literal or cached addresses, one DNS lookup from it ends this problem",
-	}}
+	return []cluster.Problem{cluster.DNSNotSeen.On(cluster.KindNode.Named(node),
+		"connections to FQDN destinations may use the node's IP: "+
+			"pod "+b.suspectPod.String()+" connects to external addresses, "+
+			"but no DNS response for a selected pod has passed the node's netfilter; "+
+			"set net.bridge.bridge-nf-call-iptables=1 if pods are on a bridge, run Docker containers with --dns, "+
+			"and use cidr destinations if the CNI bypasses netfilter or the pods use DNS over HTTPS; "+
+			"if the pod only uses literal or cached addresses, one DNS lookup from it ends this problem")}
 }
 
 // watch scans conntrack until the first response has been seen, or the context ends. It skips the scans that can find

@@ -194,7 +194,6 @@ func (s *Service) holderClient(vip netip.Addr) *holderapi.Client {
 			}
 			return clients
 		}
-		s.clients[vip].Problems = func() []cluster.Problem { return s.RouteProblems(vip) } // reported to the holder
 	}
 	return s.clients[vip]
 }
@@ -205,33 +204,31 @@ func (s *Service) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Cl
 	return s.Store.Confirm(ctx, vip, claim, s.holderClient(vip))
 }
 
-// RouteProblems returns this node's problems with a VIP's routes, or with all routes for the zero Addr. Most are about FQDN
+// RouteProblems returns this node's problems with routes. Most are about FQDN
 // destinations.
-func (s *Service) RouteProblems(vip netip.Addr) []cluster.Problem {
+func (s *Service) RouteProblems() []cluster.Problem {
 	s.mu.Lock()
 	routes, inspectErr := s.routes, errors.Join(s.listening.Err(), s.tableErr)
 	s.mu.Unlock()
 	problems := s.inspector.Findings.Problems(s.cfg.Node, routes)
 	bypassCause := sync.OnceValue(knownBypass) // why this CNI hides DNS responses from netfilter, or ""
 	for _, r := range routes {
-		add := func(effect cluster.Effect, format string, args ...any) {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations", Reason: cluster.Misconfigured, Effect: effect, Message: fmt.Sprintf(format, args...),
-			})
+		add := func(kind *cluster.ProblemKind, format string, args ...any) {
+			problems = append(problems, kind.OnField(cluster.KindRoute.Named(r.Name),
+				"spec.destinations", fmt.Sprintf(format, args...)))
 		}
 		switch {
 		case len(r.Hosts) == 0 || r.Pods == 0:
 		case inspectErr != nil:
-			add(cluster.Drop, "pods on Node %s cannot resolve the route's hosts, because the agent cannot inspect DNS responses: %s; "+
+			add(cluster.DNSNotInspected, "pods on Node %s cannot resolve the route's hosts, "+
+				"because the agent cannot inspect DNS responses: %s; "+
 				"load the modules nfnetlink_queue and nft_queue, or give all agents and gateways another --names-port if its number is in use as a queue", s.cfg.Node, escape.Brief(inspectErr.Error(), 300))
 		case bypassCause() != "":
-			add(cluster.Bypass, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s", s.cfg.Node, bypassCause())
+			add(cluster.CNIHidesDNS, "connections to new addresses of the route's hosts may leave Node %s with the node's IP: %s",
+				s.cfg.Node, bypassCause())
 		}
 	}
-	// If a VIP is given, keep only the problems of the routes that have it as their first VIP.
-	return slices.DeleteFunc(append(s.cfg.Unsteered(), problems...), func(p cluster.Problem) bool {
-		return vip.IsValid() && !slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool { return r.Name == p.Object.Name && r.VIP() == vip })
-	})
+	return append(s.cfg.Unsteered(), problems...)
 }
 
 // Observe checks a selected pod's conntrack entry for signs that DNS traffic bypasses netfilter.
@@ -239,7 +236,8 @@ func (s *Service) Observe(e *conntrack.Entry) { s.bypass.observe(e) }
 
 // Describe adds the names and their problems to a status.
 func (s *Service) Describe(status *status.Status, plan cluster.Plan) {
-	status.Problems = slices.Concat(status.Problems, s.Problems(), s.Missing().Problems(plan, s.cfg.Node), s.RouteProblems(netip.Addr{}), s.bypass.problems(s.cfg.Node, s.listener.Seen()))
+	status.Problems = slices.Concat(status.Problems, s.Problems(), s.Missing().Problems(plan, s.cfg.Node), s.RouteProblems(),
+		s.bypass.problems(s.cfg.Node, s.listener.Seen()))
 	status.Notes = slices.Concat(status.Notes, s.inspector.Findings.Notes(s.cfg.Node, plan.Routes))
 	status.Names = s.Entries()
 }

@@ -17,14 +17,15 @@ import (
 // holder, which then need no hello of their own.
 const helloHeadStart = 100 * time.Millisecond
 
-// SendHellos periodically sends the holders a hello, until the context ends. A hello is a request that tells a holder two things:
+// SendHellos periodically sends the holders a hello, until the context ends. A hello is a request that tells a holder three things:
 //   - which VIPs this node has rules for, with their blocks (CIDRs of further egress IPs that move with a VIP). Without a hello,
 //     the holder has to find that out by pings, which the node's firewall may drop.
 //   - the faults for which the node drops its own pods' traffic (Hello.Stopped). No holder can see those.
+//   - the node's problems with routes, for the routes' conditions.
 func (r *Reporter) SendHellos(ctx context.Context) {
 	var mu sync.Mutex                         // guards nextHelloAt
 	nextHelloAt := map[netip.Addr]time.Time{} // by VIP, when its holder wants the next hello
-	var stopped map[netip.Addr]cluster.Faults // Hello.Stopped of the previous round
+	var previous holderapi.Hello
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	reconcile.Every(ctx, holderapi.HelloEvery, func(ctx context.Context) {
@@ -33,16 +34,17 @@ func (r *Reporter) SendHellos(ctx context.Context) {
 		hello := r.hello(plan)
 		vips := vipsNeedingHello(plan)
 		// If the node has faults, or had some in the previous round, tell the holders of all VIPs that its pods use.
-		if len(stopped)+len(hello.Stopped) > 0 {
-			vips = cluster.SortedAddrs(append(vips, usedVIPs(plan)...))
+		if len(previous.Stopped)+len(hello.Stopped) > 0 {
+			vips = append(vips, usedVIPs(plan)...)
 		}
+		vips = cluster.SortedAddrs(append(vips, vipsOfRoutes(plan, slices.Concat(previous.Problems, hello.Problems))...))
 		// If the faults have changed, all hellos are due at once.
-		if !maps.Equal(stopped, hello.Stopped) {
+		if !maps.Equal(previous.Stopped, hello.Stopped) || !slices.Equal(previous.Problems, hello.Problems) {
 			mu.Lock()
 			clear(nextHelloAt)
 			mu.Unlock()
 		}
-		stopped = hello.Stopped
+		previous = hello
 		for _, vip := range vips {
 			mu.Lock()
 			notDueYet := now.Before(nextHelloAt[vip])
@@ -83,7 +85,19 @@ func (r *Reporter) sendHello(ctx context.Context, vip netip.Addr, hello holderap
 func (r *Reporter) hello(plan cluster.Plan) holderapi.Hello {
 	// Leave out the VIPs of an address family whose rules could not be installed.
 	vips := slices.DeleteFunc(slices.Clone(plan.VIPs), func(vip netip.Addr) bool { return r.RulesError(vip.Is6()) != nil })
-	return holderapi.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: r.stoppedVIPs(plan)}
+	problems := slices.SortedStableFunc(slices.Values(cluster.SortProblems(r.Problems())), cluster.ByUrgency)
+	problems = problems[:min(len(problems), holderapi.MostProblems)]
+	return holderapi.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: r.stoppedVIPs(plan), Problems: problems}
+}
+
+// vipsOfRoutes returns the VIPs of the routes that have the problems.
+func vipsOfRoutes(plan cluster.Plan, problems []cluster.Problem) (vips []netip.Addr) {
+	for _, r := range plan.Routes {
+		if slices.ContainsFunc(problems, func(p cluster.Problem) bool { return p.Object.Name == r.Name }) {
+			vips = append(vips, r.VIPs...)
+		}
+	}
+	return vips
 }
 
 // stoppedVIPs returns, for each VIP that the node's pods use, the node's faults that drop the traffic to it.

@@ -13,7 +13,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/holderapi"
-	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // Reporter sends the reports of one node.
@@ -26,7 +25,9 @@ type Reporter struct {
 	RulesError func(v6 bool) error
 	// Outages returns the node's faults that drop its pods' traffic.
 	Outages func() []cluster.Outage
-	Log     *slog.Logger
+	// Problems returns the node's problems with routes.
+	Problems func() []cluster.Problem
+	Log      *slog.Logger
 
 	failedOver sync.Map // the VIPs that have failed over, and that ReportLost has yet to handle
 	tickets    sync.Map // by VIP; see StoreTicket
@@ -78,23 +79,6 @@ func vipsOf(plan cluster.Plan, pod cluster.Arrival) (vips []netip.Addr) {
 		}
 	}
 	return cluster.SortedAddrs(vips)
-}
-
-// reportProblemsEvery is how often the holders hear of the routes' problems, which they forget after holderapi.MaxPollGap.
-const reportProblemsEvery = holderapi.MaxPollGap / 10
-
-// ReportProblems periodically sends the problems of routes to the holders of the VIPs that problemVIPs returns, until the context
-// ends.
-func (r *Reporter) ReportProblems(ctx context.Context, problemVIPs func() []netip.Addr, problems func(vip netip.Addr) []cluster.Problem) {
-	reconcile.Every(ctx, reportProblemsEvery, func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, reportProblemsEvery)
-		defer cancel()
-		r.each(problemVIPs(), func(vip netip.Addr, holder *holderapi.Client) {
-			if err := holder.ReportProblems(ctx, problems(vip)); err != nil {
-				r.Log.Debug("the holder has not taken the problems of its routes", "vip", vip, "error", err)
-			}
-		})
-	})
 }
 
 // each calls all holders at once, so that a silent one delays no other. It waits for all calls.

@@ -35,7 +35,7 @@ type Report struct {
 
 // Problem returns the report as a problem of its pod.
 func (r Report) Problem() cluster.Problem {
-	return cluster.Problem{Object: cluster.KindPod.Named(r.Namespace + "/" + r.Name), Reason: cluster.WrongSource, Effect: cluster.Bypass, Message: r.Message}
+	return cluster.ConnectionBypassedVIP.On(cluster.KindPod.Named(r.Namespace+"/"+r.Name), r.Message)
 }
 
 // report counts a leaked connection, and creates or extends its pod's Report. v.cause is why the connection has leaked, and

@@ -203,7 +203,7 @@ func (b *Binder) Notes(node string) (notes []cluster.Problem) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	note := func(object cluster.Object, message string) {
-		notes = append(notes, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Message: message})
+		notes = append(notes, cluster.BridgeSourcesUnchecked.On(object, message))
 	}
 	const risk = "other pods of a bridge can send with a selected pod's address, and get its VIP"
 	switch err := errors.Join(b.findErr, b.writeErr); {

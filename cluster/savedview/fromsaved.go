@@ -115,6 +115,8 @@ func (p problem) restore() cluster.Problem {
 		Field:   p.Field,
 		Message: p.Message,
 		Object:  cluster.ObjectOf(p.Object),
+		Fix:     p.Fix,
+		Code:    cluster.Code(p.Code),
 		Reason:  cluster.Reason(p.Reason),
 		Effect:  cluster.Effect(p.Effect),
 	}

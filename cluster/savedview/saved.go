@@ -117,7 +117,9 @@ type problem struct {
 	File    string `json:"file,omitempty"`
 	Line    int    `json:"line,omitempty"`
 	Field   string `json:"field,omitempty"`
+	Code    string `json:"code,omitempty"`
 	Reason  string `json:"reason"`
+	Fix     string `json:"fix,omitempty"`
 	Message string `json:"message"`
 	Effect  string `json:"effect,omitempty"`
 }

@@ -140,6 +140,10 @@ func TestThePreviousReleaseOpensTheView(t *testing.T) {
 	s := whole(t)
 	s.Routes[1].VIPs[1] = netip.MustParseAddr("2001:db8::10") // one route has a pool, and one both families
 	file := save(t, s)
+	for i := range s.Problems { // later fields
+		s.Problems[i].Code = ""
+		s.Problems[i].Fix = ""
+	}
 	copied := file + ".copy"
 	if out, err := exec.Command(released.Program(t, released.Last(t), "testdata/copy.go"), file, copied).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -118,6 +118,8 @@ func toProblem(p cluster.Problem) problem {
 		Field:   p.Field,
 		Message: p.Message,
 		Object:  p.Object.String(),
+		Fix:     p.Fix,
+		Code:    string(p.Code),
 		Reason:  string(p.Reason),
 		Effect:  string(p.Effect),
 	}

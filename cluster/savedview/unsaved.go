@@ -14,10 +14,8 @@ func Problems(dir string) (problems []cluster.Problem) {
 		if filepath.Dir(file) != filepath.Clean(dir) {
 			continue
 		}
-		problems = append(problems, cluster.Problem{
-			Object: cluster.Object{Name: file}, Field: "--state-dir", Reason: cluster.Misconfigured,
-			Message: fmt.Sprintf("cannot be saved (%v), so a restart may use outdated state: free some space, or make the directory writable", cause),
-		})
+		problems = append(problems, cluster.StateNotSaved.OnField(cluster.Object{Name: file}, "--state-dir", fmt.Sprintf(
+			"cannot be saved (%v), so a restart may use outdated state: free some space, or make the directory writable", cause)))
 	}
 	return cluster.SortProblems(problems)
 }

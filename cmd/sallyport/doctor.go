@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/host/status/summary"
@@ -19,7 +20,7 @@ import (
 
 func doctorCommand() *cobra.Command {
 	var access clusterAccess
-	var addrs []string
+	var addrs, ignored []string
 	var output string
 	var preflight bool
 	var planned preflightFlags
@@ -53,6 +54,11 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 			if output != "text" && output != "json" {
 				return incompleteError{fmt.Errorf("--output %s: choose text or json", output)}
 			}
+			for _, code := range ignored {
+				if _, known := cluster.Code(code).Kind(); !known {
+					return incompleteError{fmt.Errorf("--ignore %s: no problem has this code: see docs/reference/problems.md", code)}
+				}
+			}
 			var r doctor.Report
 			asksCluster := access.selectsCluster(cmd.Flags()) || isKubectlPlugin() && !cmd.Flags().Changed("http")
 			switch {
@@ -76,6 +82,7 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 				r = survey.DoctorAt(cmd.Context(), addrs, access.survey)
 				r.Silent = missingResponders(r)
 			}
+			r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return slices.Contains(ignored, string(f.Code)) })
 			if output == "json" {
 				enc := json.NewEncoder(cmd.OutOrStdout())
 				enc.SetIndent("", "  ")
@@ -98,6 +105,7 @@ if all gateways answer on other hosts. To check only this host's agent, give --h
 	f.StringSliceVar(&addrs, "http", []string{"127.0.0.1:9872", "127.0.0.1:9871"}, "agents and gateways to query; ssh://[USER@]HOST[:PORT] queries those of another host")
 	f.StringVarP(&output, "output", "o", "text", "text or json")
 	f.BoolVar(&preflight, "preflight", false, "check this host before the installation, instead of querying agents and gateways")
+	f.StringSliceVar(&ignored, "ignore", nil, "codes of findings to leave out, also from the exit status")
 	planned.register(f)
 	access.register(f)
 	f.IntVar(&access.survey.AtOnce, "at-once", 16, "number of agents and gateways to query in parallel")
@@ -133,7 +141,8 @@ func missingResponders(r doctor.Report) []doctor.Silent {
 
 func printDoctor(w io.Writer, r doctor.Report, preflight bool) {
 	for _, f := range summary.Diagnoses(r) {
-		safePrintf(w, "%-7s  %-11s  %-8s %s%s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where, "-"), summary.Tag(string(f.Reason)), f.Object, f.Found)
+		safePrintf(w, "%-7s  %-11s  %-8s %s%s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where,
+			"-"), summary.Tag(f.Reason, f.Code), f.Object, f.Found)
 		if f.Also != "" {
 			safePrintf(w, "%32salso: %s\n", "", f.Also)
 		}

@@ -12,18 +12,18 @@ import (
 // withAgentProblems adds to a gateway's status what is wrong with the agent of its host, which listens at addr. Only that agent
 // sees whether the traffic of the host's pods is dropped, or bypasses the VIP.
 func withAgentProblems(ctx context.Context, s status.Status, addr string) status.Status {
-	report := func(reason cluster.Reason, message string) {
-		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.Object{Name: "agent on " + s.Node}, Reason: reason, Message: message})
-	}
+	object := cluster.Object{Name: "agent on " + s.Node}
 	_, agent, err := fetchStatus(ctx, addr)
 	if err != nil {
 		if slices.ContainsFunc(s.Pods, func(p status.Pod) bool { return p.Node == s.Node }) {
-			report(cluster.NoAgent, "does not answer at "+addr+", although this host has selected pods: restart it, or pass --http if it listens elsewhere")
+			s.Problems = append(s.Problems, cluster.LocalAgentSilent.On(object,
+				"does not answer at "+addr+", although this host has selected pods: restart it, or pass --http if it listens elsewhere"))
 		}
 		return s
 	}
-	for _, f := range summary.Findings(agent) {
-		report(cluster.Reason(f.Reason), f.Message)
+	for _, p := range summary.Findings(agent) {
+		p.Object = object
+		s.Problems = append(s.Problems, p)
 	}
 	s.Problems = appendNew(s.Problems, agent.Problems)
 	s.Notes = appendNew(s.Notes, agent.Notes)

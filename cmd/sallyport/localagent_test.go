@@ -22,8 +22,8 @@ func TestStatusHasTheFaultsOfTheHostsAgent(t *testing.T) {
 		"a problem":       {func(_, a *status.Status) { a.Problems = problems }, "1 problem:\n  [Misconfigured] Node n1: leaks"},
 		"one of both":     {func(g, a *status.Status) { g.Problems, a.Problems = problems, problems }, "1 problem:"},
 		"a note":          {func(_, a *status.Status) { a.Notes = problems }, "some pods may use the node's IP"},
-		"no rules":        {func(_, a *status.Status) { a.Apply.Error = "no" }, "[applied] agent on n1: the rules could not be applied"},
-		"no agent":        {func(g, a *status.Status) { g.Pods, a.Program = []status.Pod{{Node: "n1"}}, "" }, "[NoAgent] agent on n1: does not answer"},
+		"no rules":        {func(_, a *status.Status) { a.Apply.Error = "no" }, "[applied] [apply-fails] agent on n1: the rules could not be applied"},
+		"no agent":        {func(g, a *status.Status) { g.Pods, a.Program = []status.Pod{{Node: "n1"}}, "" }, "[NoAgent] [local-agent-silent] agent on n1: does not answer"},
 		"no need for one": {func(g, a *status.Status) { g.Pods, a.Program = []status.Pod{{Node: "n2"}}, "" }, wellAlone},
 	} {
 		gateway := wellGateway()

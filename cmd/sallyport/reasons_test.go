@@ -49,7 +49,7 @@ func reasonsOfTheManual(t *testing.T) map[string]string {
 }
 
 func TestEveryReasonOfTheManualIsPrinted(t *testing.T) {
-	declared := append(constants(t, "../../cluster", "Reason"), constants(t, "../../election/gossip", "Reason")...)
+	declared := constants(t, "../../cluster", "Reason")
 	var problems []cluster.Problem
 	for reason, file := range reasonsOfTheManual(t) {
 		if !slices.Contains(declared, reason) {

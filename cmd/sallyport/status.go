@@ -142,7 +142,7 @@ func printStatus(w io.Writer, s status.Status, now time.Time) error {
 		safePrintf(w, "--source is unavailable: using the saved cluster state, %v old.\n", age)
 	}
 	top := statusSummary{
-		faults: summary.Faults(s), notes: s.Notes, holders: summary.Holders(s), blocks: summary.Blocks(s),
+		faults: summary.Problems(s), notes: s.Notes, holders: summary.Holders(s), blocks: summary.Blocks(s),
 		okText: fmt.Sprintf("No problems of the %s on %s. Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST", s.Program, s.Node),
 	}
 	return top.printAbove(w, func(t io.Writer) { printTables(t, s, now) })
@@ -244,7 +244,7 @@ func vipNote(v status.VIP) string {
 	if len(v.Impaired) > 0 {
 		why = append(why, "this gateway is impaired ("+strings.Join(v.Impaired, ", ")+")")
 	}
-	if quorum := v.Replicas/2 + 1; v.Holder == "" && len(v.Voters) < quorum {
+	if quorum := v.Quorum(); v.Holder == "" && len(v.Voters) < quorum {
 		why = append(why, fmt.Sprintf("no quorum: %d of the %d gateways must reach each other: start the others, or check --join and the network between them", quorum, v.Replicas))
 	}
 	return strings.Join(why, "; ")

@@ -65,7 +65,7 @@ func TestNothingWrongStandsBesideNoProblems(t *testing.T) {
 	}{
 		{"all well", func(*status.Status) {}, wellAlone + "Other hosts were not queried: to check them, run sallyport doctor --http ssh://HOST,ssh://HOST\n"},
 		{"a refused table", func(s *status.Status) { s.Apply = status.Apply{Error: "table: not supported"} },
-			"1 problem:\n  [applied] gateway: the rules could not be applied: table: not supported: fix the cause"},
+			"1 problem:\n  [applied] [apply-fails] gateway: the rules could not be applied: table: not supported: fix the cause"},
 		{"the first view", func(s *status.Status) { s.Apply.Done = false }, "gateway: the first rules are still being applied"},
 		{"no view", func(s *status.Status) { s.Live = false }, "gateway: has no cluster state yet"},
 		{"a stale view", func(s *status.Status) { age := 90.0; s.Live, s.ViewAgeSeconds = false, &age }, "gateway: uses its saved cluster state"},
@@ -116,8 +116,8 @@ func TestNothingWrongInAClusterStandsBesideNoProblems(t *testing.T) {
 			o.Gateways = nil
 			o.ExpectedGateways = 3
 			o.Agents[0].Problem = "its readiness probe fails"
-			o.Problems = []cluster.Problem{{Object: survey.WholeInstallation, Message: "no gateway runs"}}
-		}, "0 of 3 gateways ready\n1 of 1 agents ready\n2 problems:\n  Sallyport: no gateway runs"},
+			o.Problems = []cluster.Problem{cluster.NoGatewayRuns.On(survey.WholeInstallation, "no gateway runs")}
+		}, "0 of 3 gateways ready\n1 of 1 agents ready\n2 problems:\n  [Misconfigured] [no-gateway-runs] Sallyport: no gateway runs"},
 		{"no holder", func(o *survey.Overview) { o.Gateways[0].Status.VIPs[0].Held = false }, "VIP 192.0.2.10: no gateway that answers holds it"},
 		{"a route that is not ready", func(o *survey.Overview) { o.Routes[0].Ready = "False" }, "EgressRoutes that are not ready: payments"},
 		{"a route that nobody has looked at", func(o *survey.Overview) { o.Routes[0].Message = "its current spec has not been processed yet" }, "not ready"},

@@ -28,7 +28,7 @@ const (
 
 // statusSummary is the summary at the top of every status: whether anything is wrong, and which gateway holds which VIPs.
 type statusSummary struct {
-	faults    []summary.Fault
+	faults    []cluster.Problem
 	okText    string // the text if nothing is wrong
 	notes     []cluster.Problem
 	holders   map[netip.Addr]string // by VIP: the gateway that holds it
@@ -45,20 +45,20 @@ func (s statusSummary) printAbove(w io.Writer, tables func(io.Writer)) error {
 		safePrintf(&top, "%s:\n", pluralize(len(s.faults), "problem"))
 	}
 	printedAllFaults := printCauses(&top, "  ", s.faults, maxCauses)
-	printedAllNotes := printCauses(&top, "note: ", summary.Notes(s.notes), maxNotes)
+	printedAllNotes := printCauses(&top, "note: ", s.notes, maxNotes)
 	writeAligned(&top, s.printHolders)
 	writeAligned(&top, s.printBlocks)
 	writeAligned(&rest, tables)
 	if !printedAllFaults {
 		fmt.Fprintln(&rest, "\nAll problems:")
 		for _, f := range s.faults {
-			safePrintf(&rest, "  %s\n", f)
+			safePrintf(&rest, "  %s\n", summary.Line(f))
 		}
 	}
 	if !printedAllNotes {
 		fmt.Fprintln(&rest, "\nAll notes:")
-		for _, n := range summary.Problems(s.notes) {
-			safePrintf(&rest, "note: %s\n", n)
+		for _, n := range s.notes {
+			safePrintf(&rest, "note: %s\n", summary.Line(n))
 		}
 	}
 	text := top.String() + rest.String()
@@ -72,11 +72,11 @@ func (s statusSummary) printAbove(w io.Writer, tables func(io.Writer)) error {
 
 // printCauses groups the faults by cause, and prints one fault for each cause, up to most causes. It reports whether every
 // fault was printed.
-func printCauses(w io.Writer, prefix string, faults []summary.Fault, most int) (complete bool) {
+func printCauses(w io.Writer, prefix string, faults []cluster.Problem, most int) (complete bool) {
 	causes := summary.Causes(faults)
 	shown := causes[:min(len(causes), most)]
 	for _, c := range shown {
-		safePrintf(w, "%s%s\n", prefix, c.Fault)
+		safePrintf(w, "%s%s\n", prefix, c)
 		if c.Similar != "" {
 			safePrintf(w, "    %s\n", c.Similar)
 		}
@@ -146,13 +146,10 @@ func printNotes(w io.Writer, notes []cluster.Problem) {
 }
 
 // clusterProblems returns everything that is wrong in a cluster's overview.
-func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
-	problems := o.Problems
-	// Problems of the whole installation come first, because they cause others. The rest of o.Problems comes last.
-	for len(problems) > 0 && problems[0].Object == survey.WholeInstallation {
-		wrong = append(wrong, summary.Problems(problems[:1])...)
-		problems = problems[1:]
-	}
+func clusterProblems(o survey.Overview) (wrong []cluster.Problem) {
+	isOfRelease := func(p cluster.Problem) bool { return p.Object == survey.WholeInstallation }
+	others := slices.DeleteFunc(slices.Clone(o.Problems), isOfRelease)
+	wrong = slices.DeleteFunc(slices.Clone(o.Problems), func(p cluster.Problem) bool { return !isOfRelease(p) })
 	var answered []status.Status
 	for _, m := range slices.Concat(o.Gateways, o.Agents) {
 		if m.Problem != "" {
@@ -160,7 +157,7 @@ func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 			if m.Outside { // the gateway runs outside the cluster, so it has no pod
 				subject = "outside gateway " + m.Node
 			}
-			wrong = append(wrong, summary.Fault{Subject: subject, Message: m.Problem, Reason: survey.InstallationCheck, Name: m.Pod})
+			wrong = append(wrong, cluster.PodUnhealthy.On(cluster.Object{Name: subject}, m.Problem))
 		}
 		if m.Status != nil {
 			s := *m.Status
@@ -172,9 +169,9 @@ func clusterProblems(o survey.Overview) (wrong []summary.Fault) {
 	}
 	wrong = append(wrong, summary.Findings(answered...)...)
 	if names := unreadyRoutes(o.Routes); len(names) > 0 {
-		wrong = append(wrong, summary.Fault{Subject: "EgressRoutes that are not ready", Message: abbreviate(names)})
+		wrong = append(wrong, cluster.RoutesNotReady.On(cluster.Object{Name: "EgressRoutes that are not ready"}, abbreviate(names)))
 	}
-	return append(wrong, summary.Problems(problems)...)
+	return append(wrong, others...)
 }
 
 // unreadyRoutes returns the names of the routes that are not ready. A route with Ready=True counts too if it has a Message, as when

@@ -33,10 +33,13 @@ func troubledGateway(vips int) status.Status {
 		name := fmt.Sprint("tenant-", i)
 		vip = vip.Next()
 		s.Routes = append(s.Routes, status.Route{Name: name, VIP: vip})
-		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.KindRoute.Named(name), Reason: cluster.UnknownVIP, Message: "no gateway holds " + vip.String()})
+		s.Problems = append(s.Problems, cluster.VIPNotConfigured.On(cluster.KindRoute.Named(name), "no gateway holds "+vip.String()))
 	}
-	for _, route := range "abcdef" {
-		s.Problems = append(s.Problems, cluster.Problem{Object: cluster.KindPod.Named("shop/web"), Reason: cluster.UnknownRoute, Message: "there is no EgressRoute " + string(route)})
+	for i, kind := range []*cluster.ProblemKind{
+		cluster.AnnotationUnknownRoute, cluster.NamespaceUnknown, cluster.NamespaceNotAllowed,
+		cluster.AnnotationMisspelt, cluster.AnnotationAsLabel, cluster.PodNodeUnknown,
+	} {
+		s.Problems = append(s.Problems, kind.On(cluster.KindPod.Named("shop/web"), "there is no EgressRoute "+"abcdef"[i:i+1]))
 	}
 	return s
 }

@@ -127,9 +127,10 @@ var laterMistakes = []mistake{
 		correct: (*user).openPorts,
 	},
 	{
-		name:  "the gateways deleted",
-		make:  func(u *user) { u.run("kubectl -n sallyport delete statefulset sallyport-gateway --cascade=foreground") },
-		named: []string{"problems: [Misconfigured] Sallyport: no gateway runs", "Unknown - payments: no gateway is known to update its status"},
+		name: "the gateways deleted",
+		make: func(u *user) { u.run("kubectl -n sallyport delete statefulset sallyport-gateway --cascade=foreground") },
+		named: []string{"problems: [Misconfigured] [no-gateway-runs] Sallyport: no gateway runs",
+			"Unknown - payments: no gateway is known to update its status"},
 	},
 	{
 		name:    "the namespace deleted",

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/witness"
 )
@@ -129,7 +130,7 @@ func TestRestartOnAnotherAddress(t *testing.T) {
 	}
 	await.True(t, "n2 is accepted at its new address", func() bool { return at(a) && at(b) && c.sees("n0", "n1") })
 	hears(t, a, c, "moved")
-	if text, is := a.problem("Member n2", NameTaken); is {
+	if text, is := a.problem("Member n2", cluster.NameTaken); is {
 		t.Errorf("a restart is no conflict of names: %s", text)
 	}
 }
@@ -160,7 +161,7 @@ func TestTwoMembersChangePlaces(t *testing.T) {
 		return a.sees("n1", "n2") && b.sees("n0", "n2") && c.sees("n0", "n1")
 	})
 	for _, name := range []string{"n1", "n2"} {
-		if text, is := a.problem("Member "+name, NameTaken); is {
+		if text, is := a.problem("Member "+name, cluster.NameTaken); is {
 			t.Errorf("they changed places, and share nothing: %s", text)
 		}
 	}
@@ -212,7 +213,7 @@ func TestMembersChangePlacesAtOnce(t *testing.T) {
 		hears(t, m, a, "to elsewhere")
 	}
 	for _, name := range names {
-		if text, is := a.problem("Member "+name, NameTaken); is {
+		if text, is := a.problem("Member "+name, cluster.NameTaken); is {
 			t.Errorf("they changed places, and share nothing: %s", text)
 		}
 	}
@@ -225,17 +226,17 @@ func TestWrongKeyIsNamedOnBothSides(t *testing.T) {
 	await.True(t, "the right ones see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 	for _, m := range []*member{a, b} {
 		await.True(t, m.cfg.Name+" names the stranger", func() bool {
-			text, is := m.problem("Member 10.55.0.3:7946", WrongKey)
+			text, is := m.problem("Member 10.55.0.3:7946", cluster.WrongKey)
 			return is && strings.Contains(text, m.KeyFingerprint()) && strings.Contains(text, "key file")
 		})
 	}
 	await.True(t, "the wrong one names the others and itself", func() bool {
-		_, first := c.problem("Member 10.55.0.1:7946", WrongKey)
-		_, second := c.problem("Member 10.55.0.2:7946", WrongKey)
-		_, own := c.problem("Member n2", WrongKey)
+		_, first := c.problem("Member 10.55.0.1:7946", cluster.WrongKey)
+		_, second := c.problem("Member 10.55.0.2:7946", cluster.WrongKey)
+		_, own := c.problem("Member n2", cluster.WrongKey)
 		return first && second && own
 	})
-	if _, is := a.problem("Member n0", WrongKey); is {
+	if _, is := a.problem("Member n0", cluster.WrongKey); is {
 		t.Error("a member that agrees with another one suspects its own key")
 	}
 	hears(t, b, a, "unaffected")
@@ -265,7 +266,7 @@ func TestTwoMembersOfOneName(t *testing.T) {
 		await.True(t, m.cfg.Bind.String()+" names both addresses", func() bool {
 			_ = a.Broadcast([]byte("elder"))
 			_ = double.Broadcast([]byte("younger"))
-			text, is := m.problem("Member n0", NameTaken)
+			text, is := m.problem("Member n0", cluster.NameTaken)
 			return is && strings.Contains(text, "10.55.0.1:7946") && strings.Contains(text, "10.55.0.3:7946")
 		})
 	}
@@ -286,8 +287,8 @@ func TestTwoMembersOfOneName(t *testing.T) {
 		t.Error("the younger's end had the elder buried")
 	}
 	await.True(t, "the problem ceases", func() bool {
-		_, one := a.problem("Member n0", NameTaken)
-		_, two := b.problem("Member n0", NameTaken)
+		_, one := a.problem("Member n0", cluster.NameTaken)
+		_, two := b.problem("Member n0", cluster.NameTaken)
 		return !one && !two
 	})
 }
@@ -299,14 +300,14 @@ func TestUnreachableJoinAddressIsNamed(t *testing.T) {
 		c.UnreachableAfter = time.Second
 	})
 	await.True(t, "both are named, each with its cause", func() bool {
-		refused, one := a.problem("Member 10.55.0.2:7946", Unreachable)
-		silent, two := a.problem("Member 10.55.0.99:7946", Unreachable)
+		refused, one := a.problem("Member 10.55.0.2:7946", cluster.Unreachable)
+		silent, two := a.problem("Member 10.55.0.99:7946", cluster.Unreachable)
 		return one && strings.Contains(refused, "refuses the connection") && two && strings.Contains(silent, "no ")
 	})
 	l.start(1)
 	await.True(t, "the problem of the one that came ceases", func() bool {
-		_, one := a.problem("Member n1", Unreachable)
-		_, two := a.problem("Member 10.55.0.2:7946", Unreachable)
+		_, one := a.problem("Member n1", cluster.Unreachable)
+		_, two := a.problem("Member 10.55.0.2:7946", cluster.Unreachable)
 		return a.sees("n1") && !one && !two
 	})
 }
@@ -317,7 +318,7 @@ func TestUDPBlockedIsNamed(t *testing.T) {
 	await.True(t, "both see each other", func() bool { return a.sees("n1") && b.sees("n0") })
 	l.run(l.hosts[1], "nft", "add table inet f; add chain inet f i { type filter hook input priority 0; }; add rule inet f i meta l4proto udp drop")
 	await.True(t, "n0 says that UDP is missing", func() bool {
-		text, is := a.problem("Member n1", Unreachable)
+		text, is := a.problem("Member n1", cluster.Unreachable)
 		return is && strings.Contains(text, "not over UDP")
 	})
 }
@@ -329,7 +330,7 @@ func TestPayloadTooLargeIsRefusedAndNamed(t *testing.T) {
 	if err := a.Broadcast(make([]byte, a.MaxPayload()+1)); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("one byte too many: %v, want %v", err, ErrTooLarge)
 	}
-	if _, is := a.problem("Member n0", TooLarge); !is {
+	if _, is := a.problem("Member n0", cluster.TooLarge); !is {
 		t.Errorf("no problem says so: %v", a.Problems())
 	}
 	// The largest one that is allowed is a datagram of just that size.

@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"strings"
 	"time"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 // memberlist reports its troubles only as log lines. This file passes them to slog, and turns the known ones into Problems.
@@ -134,7 +136,8 @@ func (g *Gossip) reportKnownWarning(text string) (known bool) {
 		strings.HasPrefix(text, "Decrypt packet failed"):
 		g.counts.undecryptable.Add(1)
 		if hasFrom {
-			g.notePeerProblem(from, OtherProtocol, "sends packets to the gossip port that are not Sallyport gossip: stop the sender, or choose another --gossip-port")
+			g.notePeerProblem(from, cluster.GossipOtherProtocol,
+				"sends packets to the gossip port that are not Sallyport gossip: stop the sender, or choose another --gossip-port")
 		}
 		return hasFrom
 	case strings.Contains(text, `stream with unacceptable label ""`) && g.isMemberAt(from.Addr()):
@@ -143,12 +146,15 @@ func (g *Gossip) reportKnownWarning(text string) (known bool) {
 		return true
 	case strings.Contains(text, "unacceptable label"):
 		if hasFrom {
-			g.notePeerProblem(from, OtherProtocol, "is not a gateway, or uses another gossip protocol than "+label+": run the same version on all gateways, or choose another --gossip-port")
+			g.notePeerProblem(from, cluster.GossipOtherProtocol,
+				"is not a gateway, or uses another gossip protocol than "+label+": run the same version on all gateways, "+
+					"or choose another --gossip-port")
 		}
 		return hasFrom
 	case strings.Contains(text, "protocol version (") && strings.Contains(text, "is incompatible"):
 		if hasFrom {
-			g.notePeerProblem(from, OtherProtocol, "uses an incompatible gossip protocol version: run the same version on all gateways")
+			g.notePeerProblem(from, cluster.GossipOtherProtocol,
+				"uses an incompatible gossip protocol version: run the same version on all gateways")
 		}
 		return hasFrom
 	case strings.HasPrefix(text, "Was able to connect to ") && strings.Contains(text, "UDP probes failed"):
@@ -180,7 +186,9 @@ func (g *Gossip) noteNoUDP(name string) {
 	}
 	g.mu.Unlock()
 	if addr.IsValid() {
-		g.notePeerProblem(addr, Unreachable, fmt.Sprintf("answers over TCP but not over UDP, so it cannot vote: allow UDP %d between the gateways, and check for packet loss", addr.Port()))
+		g.notePeerProblem(addr, cluster.GatewayUnreachable,
+			fmt.Sprintf("answers over TCP but not over UDP, so it cannot vote: allow UDP %d between the gateways, "+
+				"and check for packet loss", addr.Port()))
 	}
 }
 

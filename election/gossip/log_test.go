@@ -8,22 +8,31 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 // The texts are memberlist's own, v0.7.0: state.go, net.go, security.go.
 func TestNoteLineKnowsWhatAUserCanCure(t *testing.T) {
 	for line, want := range map[string]struct {
 		object string
-		reason Reason
+		reason cluster.Reason
 	}{
-		"Decrypt packet failed: no installed keys could decrypt the message from=10.0.0.2:7946":          {"Member n2", WrongKey},
-		"failed to receive: no installed keys could decrypt the message from=10.0.0.2:40000":             {"Member n2", WrongKey},
-		"Decrypt packet failed: no installed keys could decrypt the message from=10.0.0.9:7946":          {"Member 10.0.0.9", WrongKey},
-		"Decrypt packet failed: unsupported encryption version 90 from=10.0.0.9:7946":                    {"Member 10.0.0.9", OtherProtocol},
-		"failed to receive: encryption is configured but remote state is not encrypted from=10.0.0.2:4":  {"Member n2", OtherProtocol},
-		`discarding packet with unacceptable label "other/9": from=10.0.0.2:7946`:                        {"Member n2", OtherProtocol},
-		"Failed push/pull merge: Node 'n2' protocol version (1) is incompatible: [2, 5] from=10.0.0.2:4": {"Member n2", OtherProtocol},
-		"Was able to connect to n2 over TCP but UDP probes failed, network may be misconfigured":         {"Member n2", Unreachable},
+		"Decrypt packet failed: no installed keys could decrypt the message from=10.0.0.2:7946": {"Member n2",
+			cluster.WrongKey},
+		"failed to receive: no installed keys could decrypt the message from=10.0.0.2:40000": {"Member n2",
+			cluster.WrongKey},
+		"Decrypt packet failed: no installed keys could decrypt the message from=10.0.0.9:7946": {"Member 10.0.0.9",
+			cluster.WrongKey},
+		"Decrypt packet failed: unsupported encryption version 90 from=10.0.0.9:7946": {"Member 10.0.0.9",
+			cluster.OtherProtocol},
+		"failed to receive: encryption is configured but remote state is not encrypted from=10.0.0.2:4": {"Member n2",
+			cluster.OtherProtocol},
+		`discarding packet with unacceptable label "other/9": from=10.0.0.2:7946`: {"Member n2", cluster.OtherProtocol},
+		"Failed push/pull merge: Node 'n2' protocol version (1) is incompatible: [2, 5] from=10.0.0.2:4": {"Member n2",
+			cluster.OtherProtocol},
+		"Was able to connect to n2 over TCP but UDP probes failed, network may be misconfigured": {"Member n2",
+			cluster.Unreachable},
 	} {
 		g := quiet(t)
 		g.addressBook.learn("n2", addrB, time.Now())
@@ -33,7 +42,7 @@ func TestNoteLineKnowsWhatAUserCanCure(t *testing.T) {
 		g.mu.Lock()
 		var found bool
 		for _, e := range g.problems {
-			found = found || e.problem.Object == want.object && e.problem.Reason == want.reason
+			found = found || e.problem.Object.Name == want.object && e.problem.Reason == want.reason
 		}
 		g.mu.Unlock()
 		if !found {
@@ -48,7 +57,7 @@ func TestNoteLineKnowsWhatAUserCanCure(t *testing.T) {
 func TestProblemsNeedMoreThanAStray(t *testing.T) {
 	g := quiet(t)
 	now := time.Now()
-	p := Problem{Object: "Member n2", Reason: WrongKey}
+	p := cluster.Problem{Object: cluster.Object{Name: "Member n2"}, Reason: cluster.WrongKey}
 	g.problems.note(p, addrB, problemAfter, now)
 	if got := g.currentProblems(now); len(got) != 0 {
 		t.Errorf("one stray is a problem: %v", got)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/await"
 )
 
@@ -30,7 +31,7 @@ func TestPeersAreJoinedAndFollowed(t *testing.T) {
 	l.run(l.hosts[2], "ip", "address", "flush", "dev", "eth0")
 	l.run(l.hosts[2], "ip", "address", "add", "10.55.0.77/24", "dev", "eth0")
 	await.True(t, "the lost peer is named", func() bool {
-		_, is := a.problem("Member n2", Unreachable)
+		_, is := a.problem("Member n2", cluster.Unreachable)
 		return is
 	})
 	l.heal(2)
@@ -51,7 +52,7 @@ func TestPeersAreJoinedAndFollowed(t *testing.T) {
 	hears(t, a, c, "moved")
 	await.True(t, "the address that is no peer's any more is forgotten", func() bool {
 		for _, p := range a.Problems() {
-			if p.Reason == Unreachable {
+			if p.Reason == cluster.Unreachable {
 				return false
 			}
 		}

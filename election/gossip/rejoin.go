@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 const (
@@ -22,7 +24,7 @@ const (
 // rejoin looks for missing peers until ctx ends. memberlist does not search for members that it has declared dead, so
 // the halves of a partition would stay apart.
 func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, tasks *sync.WaitGroup) {
-	logged := map[Problem]bool{}
+	logged := map[cluster.Problem]bool{}
 	var resolved time.Time
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -159,10 +161,8 @@ func (g *Gossip) noteResolved(host string, port uint16, ips []netip.Addr, err er
 		if errors.As(err, &dns) {
 			cause = dns.Err
 		}
-		g.unresolved[host] = Problem{
-			Object: key, Reason: Unreachable,
-			Message: fmt.Sprintf("host name %s cannot be resolved (%s): correct it, or give addresses", host, cause),
-		}
+		g.unresolved[host] = cluster.JoinUnresolved.On(cluster.Object{Name: key},
+			fmt.Sprintf("host name %s cannot be resolved (%s): correct it, or give addresses", host, cause))
 		return
 	}
 	delete(g.unresolved, host)
@@ -188,8 +188,8 @@ func (g *Gossip) SetPeers(addrs []netip.Addr) {
 
 // logProblems logs the problems that have begun or ended. logged has those that it has logged as begun, and logProblems updates
 // it.
-func (g *Gossip) logProblems(logged map[Problem]bool) {
-	now := map[Problem]bool{}
+func (g *Gossip) logProblems(logged map[cluster.Problem]bool) {
+	now := map[cluster.Problem]bool{}
 	for _, p := range g.Problems() {
 		now[p] = true
 		if !logged[p] {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/await"
 )
 
@@ -60,7 +61,7 @@ func TestOldDatagramsSilenceNobody(t *testing.T) {
 		return moving.Counts().Refused > 100
 	})
 	hears(t, a, moving, "from elsewhere")
-	if text, is := a.problem("Member n2", NameTaken); is {
+	if text, is := a.problem("Member n2", cluster.NameTaken); is {
 		t.Errorf("nobody else is there: %s", text)
 	}
 }

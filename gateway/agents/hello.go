@@ -36,10 +36,11 @@ type hello struct {
 	expires time.Time             // when expireHellos forgets it
 	vips    map[netip.Addr]uint16 // each with the ID (a hash) of its block, or 0 without a block
 	// dropFaults has the faults that make the node drop its pods' traffic, by family (true: IPv6). They expire at
-	// dropFaultsUntil, after two missed hellos. The holder cannot count on the agent to report their end: an agent that restarts
+	// faultsUntil, after two missed hellos. The holder cannot count on the agent to report their end: an agent that restarts
 	// after the repair has forgotten that it reported them.
-	dropFaults      map[bool]cluster.Faults
-	dropFaultsUntil time.Time
+	dropFaults  map[bool]cluster.Faults
+	problems    []cluster.Problem // of routes; they expire with dropFaults
+	faultsUntil time.Time
 }
 
 // Greeted implements holderapi.Nodes. It records an agent's hello, and returns the held VIPs and the time until the next hello.
@@ -52,7 +53,7 @@ func (p *Probe) Greeted(from netip.Addr, received holderapi.Hello) (holderapi.We
 	interval := helloEvery(len(snap.Nodes))
 	h := hello{expires: time.Now().Add(interval + helloValidFor), vips: map[netip.Addr]uint16{}}
 	h.dropFaults = map[bool]cluster.Faults{}
-	h.dropFaultsUntil = time.Now().Add(2*interval + helloLateness)
+	h.faultsUntil = time.Now().Add(2*interval + helloLateness)
 	for _, v := range p.env.VIPs {
 		if faults := received.Stopped[v.Addr]; faults != 0 { // they keep all of the node's pods from using the VIP
 			h.dropFaults[v.Addr.Is6()] |= faults
@@ -61,6 +62,7 @@ func (p *Probe) Greeted(from netip.Addr, received holderapi.Hello) (holderapi.We
 			h.vips[v.Addr] = received.Blocks.ID(v.Addr)
 		}
 	}
+	h.problems = sanitize(received.Problems)
 	p.hellos.Store(node, h)
 	return holderapi.Welcome{Held: slices.Collect(maps.Keys(p.env.Held())), AgainSeconds: int(interval.Seconds())}, nil
 }

@@ -46,7 +46,7 @@ func (p *Probe) outages(plan cluster.Plan) (outages []cluster.Outage) {
 func (p *Probe) droppingNodes(v6 bool) map[string]cluster.Faults {
 	dropping := map[string]cluster.Faults{}
 	for node, last := range p.hellos.Range {
-		if h := last.(hello); h.dropFaults[v6] != 0 && time.Now().Before(h.dropFaultsUntil) {
+		if h := last.(hello); h.dropFaults[v6] != 0 && time.Now().Before(h.faultsUntil) {
 			dropping[node.(string)] = h.dropFaults[v6]
 		}
 	}

@@ -175,11 +175,9 @@ func (c *conflicts) problems() []cluster.Problem {
 			delete(c.seen, key)
 			continue
 		}
-		problems = append(problems, cluster.Problem{
-			Object: vipObject(found.Addr), Reason: cluster.Duplicate, Effect: cluster.Drop,
-			Message: fmt.Sprintf("the host with MAC %s on %s claims it as well, and packets may go there: remove the address from that host",
-				found.MAC, found.Interface),
-		})
+		problems = append(problems, cluster.AddressConflict.On(vipObject(found.Addr), fmt.Sprintf(
+			"the host with MAC %s on %s claims it as well, and packets may go there: remove the address from that host",
+			found.MAC, found.Interface)))
 	}
 	return problems
 }

@@ -253,27 +253,29 @@ func (s *duplicateDetector) describe(status *status.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, v := range s.env.VIPs {
-		p := cluster.Problem{Object: vipObject(v.Addr), Reason: cluster.Duplicate}
+		object := vipObject(v.Addr)
 		switch t := s.held[v.Addr]; {
 		case t == nil || t.announce:
 		case slices.Contains(s.routeVIPs, v.Addr) && t.occupant == "":
 			status.VIP(v.Addr).WhyNotAssigned = "it is probing for another host with the address " + v.Addr.String()
 		case slices.Contains(s.routeVIPs, v.Addr):
-			p.Effect = cluster.Drop
-			p.Message = t.occupant + " has the address, so it is not announced: give its routes another VIP, or remove the address from that host " +
-				"and from the ARP cache of a switch that answers for it"
+			p := cluster.AddressConflict.On(object,
+				t.occupant+" has the address, so it is not announced: give its routes another VIP, or remove the address from that host "+
+					"and from the ARP cache of a switch that answers for it")
 			status.Problems, status.VIP(v.Addr).Conflict = append(status.Problems, p), p.Message
 		case t.err != nil:
-			p.Reason = cluster.Unreadable
-			p.Message = "is not announced until a route uses it, because the probe for another host fails: " + t.err.Error()
+			p := cluster.SpareVIPUnprobed.On(object,
+				"is not announced until a route uses it, because the probe for another host fails: "+t.err.Error())
 			status.Notes = append(status.Notes, p)
 		case t.occupant == "":
 		case t.occupantReplied:
-			p.Message = fmt.Sprintf("%s has the address, so it is not announced: remove it from the list of VIPs (gateway.vips or --vip)", t.occupant)
+			p := cluster.SpareVIPOccupied.On(object, fmt.Sprintf(
+				"%s has the address, so it is not announced: remove it from the list of VIPs (gateway.vips or --vip)", t.occupant))
 			status.Problems = append(status.Problems, p)
 		default:
-			p.Message = fmt.Sprintf("%s no longer answers, and may be rebooting: the VIP is announced after %.0f minutes of silence, or when a route uses it",
-				t.occupant, vip.VacantAfter.Minutes())
+			p := cluster.SpareVIPOccupied.On(object, fmt.Sprintf(
+				"%s no longer answers, and may be rebooting: the VIP is announced after %.0f minutes of silence, or when a route uses it",
+				t.occupant, vip.VacantAfter.Minutes()))
 			status.Notes = append(status.Notes, p)
 		}
 	}

@@ -240,7 +240,8 @@ func (w *Watch) vipProblems() (problems []cluster.Problem) {
 		if !w.env.Fence.IsOpen(v.Addr) {
 			message += lastTested
 		}
-		problems = append(problems, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Unheard, Message: message, Harm: cluster.SwitchPort.Of(v.Addr)})
+		problems = append(problems, cluster.SwitchPortRefusesVIP.On(cluster.KindVIP.Named(v.Addr.String()),
+			message).Harming(v.Addr))
 	}
 	return problems
 }

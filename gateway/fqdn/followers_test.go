@@ -33,7 +33,7 @@ func TestAHolderReportsTheNodesThatDoNotFollowItsNames(t *testing.T) {
 	if found := s.followerProblems(plan); len(found) != 1 || !strings.Contains(found[0].Message, "on Node n2") {
 		t.Errorf("after a silence, the holder reports %v", found)
 	}
-	s.followers.recordRequest(vip, node, holderapi.ProblemReport{})
+	s.followers.recordRequest(vip, node)
 	if found := s.followerProblems(plan); len(found) > 0 {
 		t.Errorf("after the agent's request, the holder reports %v", found)
 	}

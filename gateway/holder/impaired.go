@@ -43,10 +43,8 @@ func (o *Owner) ImpairedHolders() (notes []cluster.Problem) {
 	defer e.mu.Unlock()
 	for _, v := range o.watch.configured {
 		if holder, faults := e.machine.HolderFaults(e.now(), v.Addr.String()); faults != 0 {
-			notes = append(notes, cluster.Problem{
-				Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.ImpairedHolder, Effect: cluster.Drop,
-				Message: fmt.Sprintf("its holder %s is impaired (%s): run `sallyport status` on that gateway's node", holder, faults),
-			})
+			notes = append(notes, cluster.HolderReportsFault.On(cluster.KindVIP.Named(v.Addr.String()), fmt.Sprintf(
+				"its holder %s is impaired (%s): run `sallyport status` on that gateway's node", holder, faults)))
 		}
 	}
 	return notes

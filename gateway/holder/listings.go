@@ -109,16 +109,12 @@ func (l *nodeListings) problems() (problems []cluster.Problem) {
 	l.mu.Unlock()
 	for _, addr := range slices.SortedFunc(maps.Keys(listed), netip.Addr.Compare) {
 		if node := l.owner(addr); node != "" {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindVIP.Named(addr.String()), Field: "--vip", Reason: cluster.Misconfigured,
-				Message: fmt.Sprintf("%s is %s: choose an unused address on the gateways' layer 2 network", addr, nodeAddressReason(node)),
-			})
+			problems = append(problems, cluster.VIPIsHostAddress.OnField(cluster.KindVIP.Named(addr.String()), "--vip", fmt.Sprintf(
+				"%s is %s: choose an unused address on the gateways' layer 2 network", addr, nodeAddressReason(node))))
 		} else if n := listed[addr]; listsOnlyVIP(n, addr) {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindVIP.Named(addr.String()), Reason: cluster.Misconfigured, Effect: cluster.Drop,
-				Message: fmt.Sprintf("the kubelet of Node %s has taken the VIP for the node's address, so replies do not reach that node's pods: "+
-					"give that kubelet --node-ip, or on Talos set machine.kubelet.nodeIP.validSubnets", n.Name),
-			})
+			problems = append(problems, cluster.KubeletTookVIP.On(cluster.KindVIP.Named(addr.String()), fmt.Sprintf(
+				"the kubelet of Node %s has taken the VIP for the node's address, so replies do not reach that node's pods: "+
+					"give that kubelet --node-ip, or on Talos set machine.kubelet.nodeIP.validSubnets", n.Name)))
 		}
 	}
 	return problems

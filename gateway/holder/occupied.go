@@ -187,14 +187,14 @@ func (o *Owner) occupiedProblems() (problems []cluster.Problem, others []netip.A
 	own, floating := o.hostAddresses()
 	others = o.watch.fencedAddrs()
 	for _, added := range o.watch.addedByOthers() {
-		p := cluster.Problem{Object: cluster.KindVIP.Named(added.Addr.String()), Field: "--vip", Reason: cluster.Misconfigured}
+		p := cluster.VIPIsHostAddress.OnField(cluster.KindVIP.Named(added.Addr.String()), "--vip", "")
 		switch {
 		case slices.Contains(own, added.Addr):
 			p.Message = fmt.Sprintf("%s is the address of %s on Node %s, so no gateway holds it: choose an unused address on the gateways' layer 2 network, "+
 				"or remove the address there if software such as keepalived has left it behind",
 				added.Addr, added.Interface, o.cfg.NodeName)
 		case slices.Contains(floating, added.Addr) && !o.inService(added.Addr):
-			p.Reason = cluster.Duplicate
+			p = cluster.VIPOfOtherSoftware.OnField(p.Object, p.Field, "")
 			p.Message = fmt.Sprintf("other software has %s on %s of Node %s, so no gateway holds it: "+
 				"remove it from the list of VIPs (gateway.vips or --vip), or remove the address there if that software has left it behind", added.Addr, added.Interface, o.cfg.NodeName)
 		default:

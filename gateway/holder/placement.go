@@ -203,7 +203,7 @@ func (w *watch) problems() (problems []cluster.Problem) {
 	for _, v := range w.configured {
 		name := v.Addr.String()
 		if fault := w.misconfigured[name]; fault != "" && !w.exclusions.excludes(v) {
-			problems = append(problems, cluster.Problem{Object: cluster.KindVIP.Named(name), Field: "--vip", Reason: cluster.Misconfigured, Message: fault})
+			problems = append(problems, cluster.VIPUnplaceable.OnField(cluster.KindVIP.Named(name), "--vip", fault))
 		}
 	}
 	return problems

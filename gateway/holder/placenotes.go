@@ -19,7 +19,8 @@ import (
 //   - The VIP may need node=, because the gateways are in several subnets.
 func (o *Owner) placementNotes() (notes []cluster.Problem) {
 	note := func(v vip.VIP, format string, args ...any) {
-		notes = append(notes, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: cluster.Placement, Message: fmt.Sprintf(format, args...)})
+		notes = append(notes, cluster.VIPPlacement.OnField(cluster.KindVIP.Named(v.Addr.String()), "--vip", fmt.Sprintf(
+			format, args...)))
 	}
 	var gateways []netip.Addr
 	for _, m := range o.cfg.Gossip.Members() {

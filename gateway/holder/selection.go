@@ -194,7 +194,7 @@ func (o *Owner) selectionProblems() (problems []cluster.Problem) {
 	}
 	all := o.roster()
 	for _, v := range o.watch.exclusions.restricted {
-		p := cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Field: "--vip", Reason: cluster.Misconfigured}
+		p := cluster.VIPNodesMismatch.OnField(cluster.KindVIP.Named(v.Addr.String()), "--vip", "")
 		switch matching, holder := all.matching(v.Nodes), o.State(v.Addr).Holder; {
 		case o.misplaced(v):
 			p.Message = fmt.Sprintf("Node %s no longer matches %s, and keeps the VIP until a healthy gateway that matches has its connections: "+

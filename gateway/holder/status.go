@@ -143,23 +143,18 @@ func (o *Owner) Problems() []cluster.Problem {
 	// other addresses that software such as keepalived has left here. o.listings reports the Nodes that list a VIP as their address.
 	occupied, others := o.occupiedProblems()
 	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, check.LeftBehind(o.cfg.Host, others))
-	for _, p := range o.cfg.Gossip.Problems() {
-		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: p.Object}, Reason: cluster.Reason(p.Reason), Message: p.Message})
-	}
+	problems = append(problems, o.cfg.Gossip.Problems()...)
 	for _, text := range o.electionLoop.problems() {
-		problems = append(problems, cluster.Problem{Object: cluster.KindGateway.Named(o.cfg.NodeName), Reason: cluster.Misconfigured, Message: text})
+		problems = append(problems, cluster.GatewaysDisagree.On(cluster.KindGateway.Named(o.cfg.NodeName), text))
 	}
 	return problems
 }
-
-// Voters is the reason of a note about who votes.
-const Voters cluster.Reason = "Voters"
 
 // Notes returns a note for each setting of the election that has a drawback, but may be intended.
 func (o *Owner) Notes() []cluster.Problem {
 	notes := o.placementNotes()
 	note := func(flag, message string) {
-		notes = append(notes, cluster.Problem{Object: cluster.KindGateway.Named(o.cfg.NodeName), Field: flag, Reason: Voters, Message: message})
+		notes = append(notes, cluster.VotersChanging.OnField(cluster.KindGateway.Named(o.cfg.NodeName), flag, message))
 	}
 	o.electionLoop.mu.Lock()
 	defer o.electionLoop.mu.Unlock()

@@ -15,12 +15,9 @@ func arpIgnoreProblems(env part.Env) (problems []cluster.Problem) {
 		name, value, _ := strings.Cut(setting, " ")
 		switch {
 		case err != nil:
-			problems = append(problems, cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Unreadable, Message: err.Error()})
+			problems = append(problems, cluster.KernelUnreadable.On(cluster.KindVIP.Named(v.Addr.String()), err.Error()))
 		case setting != "":
-			problems = append(problems, cluster.Problem{
-				// The Harm tells the election that none of the VIP's traffic would pass on this gateway.
-				Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.ARPIgnoreMessage(value, v.Addr), Harm: cluster.ARP.Of(v.Addr).AsTotal(),
-			})
+			problems = append(problems, doctor.ARPIgnored(name, value, v.Addr))
 		}
 	}
 	return problems

@@ -26,10 +26,8 @@ func forwardingProblems(vips []vip.VIP, nodeIP netip.Addr, seen []vip.Interface)
 		}) {
 			continue
 		}
-		problems = append(problems, cluster.Problem{
-			Object: cluster.KindSysctl.Named("net.ipv4.conf." + v.Outside() + ".forwarding"), Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Forwarding.Of(v.Addr),
-			Message: "is 0, so the partners' replies to VIP " + v.Addr.String() + " are not forwarded: set it to 1",
-		})
+		problems = append(problems, cluster.ForwardingOff.On(cluster.KindSysctl.Named("net.ipv4.conf."+v.Outside()+".forwarding"),
+			"is 0, so the partners' replies to VIP "+v.Addr.String()+" are not forwarded: set it to 1").Harming(v.Addr))
 	}
 	return problems
 }

@@ -62,11 +62,10 @@ func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilte
 		if at := lastDrop.Load(); at == nil || time.Since(*at) > unmarkedReportFor {
 			return nil
 		}
-		return []cluster.Problem{{
-			Object: doctor.HostFirewall, Field: "CONNMARK", Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Firewall.OfAll(),
-			Message: fmt.Sprintf("a rule has overwritten the ct mark or the fwmark of pods' connections, so the gateway has dropped them (%s): "+
-				"give each MARK and CONNMARK rule a mask without the bits %#x", snat.RefusedUnmarked, snat.RouteMask|env.SNAT.Tunnel.Marks.Mask),
-		}}
+		return []cluster.Problem{cluster.MarksOverwritten.OnField(doctor.HostFirewall, "CONNMARK", fmt.Sprintf(
+			"a rule has overwritten the ct mark or the fwmark of pods' connections, so the gateway has dropped them (%s): "+
+				"give each MARK and CONNMARK rule a mask without the bits %#x", snat.RefusedUnmarked,
+			snat.RouteMask|env.SNAT.Tunnel.Marks.Mask))}
 	}
 	watch := func(ctx context.Context) { reconcile.Every(ctx, countUnmarkedEvery, count) }
 	return part.Part{Tasks: []task.Task{{Name: "lost marks", Priority: priority.Ordinary, Run: task.Infallible(watch)}}, HealthChecks: []status.ProblemSource{problems}}

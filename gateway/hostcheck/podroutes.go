@@ -53,15 +53,15 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 	if len(unrouted) == 0 {
 		return nil
 	}
-	p := cluster.Problem{
-		Object: cluster.KindGateway.Named(env.Node), Reason: cluster.Misconfigured,
-		Message: fmt.Sprintf("its host has no route to selected pods, such as those of Node %s, so rp_filter on %s drops their packets: "+
-			"give the host a route to the pod CIDR through any router, which need not forward it", unrouted[0].Node, env.SNAT.Tunnel.Device),
+	object := cluster.KindGateway.Named(env.Node)
+	message := fmt.Sprintf("its host has no route to selected pods, such as those of Node %s, "+
+		"so rp_filter on %s drops their packets: "+
+		"give the host a route to the pod CIDR through any router, which need not forward it", unrouted[0].Node,
+		env.SNAT.Tunnel.Device)
+	if len(unrouted) < len(sampledNodes) {
+		return []cluster.Problem{cluster.SomePodsUnrouted.On(object, message)}
 	}
-	if len(unrouted) == len(sampledNodes) {
-		// The Harm says that the reverse-path filter drops all traffic (AsTotal) of the IPv4 VIPs (OfFamily(false)). The subject
-		// "pods" distinguishes this fault from other faults of that filter.
-		p.Harm = cluster.ReversePath.WithSubject("pods").OfFamily(false).AsTotal()
-	}
+	p := cluster.AllPodsUnrouted.On(object, message).HarmingFamily(false)
+	p.Harm.Fault = p.Harm.Fault.WithSubject("pods") // tells it from other faults of the reverse-path filter
 	return []cluster.Problem{p}
 }

@@ -43,15 +43,14 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		if dropped, err := env.Tunnel.RPFilterDrops(iface, from, dstAfterNAT, mark); err != nil || !dropped {
 			return
 		}
-		p := cluster.Problem{
-			Object: cluster.KindSysctl.Named("net.ipv4.conf." + iface + ".rp_filter"), Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(false),
-			Message: fmt.Sprintf("is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, because the route back uses another interface: set it to 2", senderKind, from, to),
-		}
+		p := cluster.RPFilterStrict.On(cluster.KindSysctl.Named("net.ipv4.conf."+iface+".rp_filter"), fmt.Sprintf(
+			"is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, "+
+				"because the route back uses another interface: set it to 2", senderKind, from, to)).HarmingFamily(false)
 		if strictness[iface] == vxlan.StrictWithoutAddress {
-			p.Harm = cluster.ReversePath.Of(currentVIP)
 			unnumbered = append(unnumbered, iface)
-			p.Object = cluster.KindInterface.Named(iface)
-			p.Message = fmt.Sprintf("has no IPv4 address, so rp_filter drops packets from %s %s to VIP %s: give the interface any IPv4 address in your network manager", senderKind, from, to)
+			p = cluster.InterfaceUnnumbered.On(cluster.KindInterface.Named(iface), fmt.Sprintf(
+				"has no IPv4 address, so rp_filter drops packets from %s %s to VIP %s: "+
+					"give the interface any IPv4 address in your network manager", senderKind, from, to)).Harming(currentVIP)
 		}
 		strictness[iface] = vxlan.NotStrict
 		problems = append(problems, p)

@@ -30,12 +30,11 @@ func (w *Watch) PingProblems(ctx context.Context) []cluster.Problem {
 			}
 			// If the VIP's lease has ended meanwhile, its ping was bound to fail.
 			if replied, _ := w.cfg.Host.Ping(ctx, p.index, p.ownAddr, p.Hop); replied && w.cfg.Leased(p.From) {
-				problems[i] = cluster.Problem{
-					Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unanswered,
-					Message: fmt.Sprintf("the next hop %s on %s replies to a ping from %s, but not from %s: allow %[4]s on this gateway's switch port and in the router's filters, "+
+				problems[i] = cluster.NextHopIgnoresVIP.On(cluster.KindVIP.Named(p.vip.String()), fmt.Sprintf(
+					"the next hop %s on %s replies to a ping from %s, but not from %s: "+
+						"allow %[4]s on this gateway's switch port and in the router's filters, "+
 						"or clear a static or frozen ARP entry for it on the router (EVPN duplicate detection)",
-						p.Hop, p.iface, p.ownAddr, p.From),
-				}
+					p.Hop, p.iface, p.ownAddr, p.From))
 			}
 		})
 	}

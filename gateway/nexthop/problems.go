@@ -49,27 +49,27 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 		if message == "" {
 			continue
 		}
-		problem := cluster.Problem{Object: cluster.KindVIP.Named(p.vip.String()), Reason: cluster.Unheard, Message: message}
+		object := cluster.KindVIP.Named(p.vip.String())
 		if w.provenByTraffic(p) {
-			problem.Message = fmt.Sprintf("the next hop %s on %s leaves ARP or NDP requests unanswered, but the VIP's connections get replies: check for a filter or a rate limit", p.Hop, p.iface)
-			notes = append(notes, problem)
+			notes = append(notes, cluster.NextHopFilters.On(object,
+				fmt.Sprintf("the next hop %s on %s leaves ARP or NDP requests unanswered, "+
+					"but the VIP's connections get replies: check for a filter or a rate limit", p.Hop, p.iface)))
 			continue
 		}
-		// If the next hop is a partner on the link, and the VIP has routers too, its silence is no fault of this gateway. The
-		// problem then gets no Harm, so the election ignores it.
+		// If the next hop is a partner on the link, and the VIP has routers too, its silence is no fault of this gateway.
 		if p.reportOnly {
-			problems = append(problems, problem)
+			problems = append(problems, cluster.NeighbourSilent.On(object, message))
 			continue
 		}
-		fault := cluster.NextHop
+		kind := cluster.NextHopSilent
 		if verdict == vip.Refused {
-			fault = cluster.SwitchPort // the next hop answers this host's other addresses, but not the VIP
-		} else if newProblemTicks[p.vip] > secondFaultAfterTicks { // the entry is 0 until one of the VIP's paths has failed
-			fault |= cluster.SecondNextHop
+			kind = cluster.SwitchPortRefusesVIP
+		}
+		problem := kind.On(object, message).Harming(p.vip)
+		if newProblemTicks[p.vip] <= secondFaultAfterTicks { // the entry is 0 until one of the VIP's paths has failed
+			problem.Harm.Fault &^= cluster.SecondNextHop
 		}
 		newProblemTicks[p.vip] = w.problemTicks[p.vip] + 1
-		// The Harm tells the election that this fault harms this VIP.
-		problem.Harm = fault.Of(p.vip)
 		problems = append(problems, problem)
 		if w.isDown(p, verdict) {
 			failures = append(failures, failure{p, problem, w.blockWorks(p)})

@@ -207,11 +207,9 @@ type failure struct {
 }
 
 func (f failure) problem() cluster.Problem {
-	return cluster.Problem{
-		Object: cluster.KindRoute.Named(f.route), Reason: cluster.PartnerFails, Effect: cluster.Drop,
-		Message: fmt.Sprintf("%s has answered no new connection since %s: the partner is down, or no longer allows %s",
-			f.To, time.Unix(f.Answered, 0).UTC().Format(time.RFC3339), f.Source),
-	}
+	return cluster.PartnerStoppedAnswering.On(cluster.KindRoute.Named(f.route), fmt.Sprintf(
+		"%s has answered no new connection since %s: the partner is down, or no longer allows %s",
+		f.To, time.Unix(f.Answered, 0).UTC().Format(time.RFC3339), f.Source))
 }
 
 // verdicts returns the failures, sorted, and the IDs of the healthy routes: those with an answer within idleAfter, and no

@@ -311,10 +311,8 @@ func (m *Mirror) Problems() []cluster.Problem {
 	var problems []cluster.Problem
 	for _, p := range m.replicators {
 		if text := p.problem(); text != "" {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindVIP.Named(p.scope.VIP.String()), Reason: cluster.Unreadable,
-				Message: text + "; if this gateway takes over the VIP, connections on which the partner sends first will be lost",
-			})
+			problems = append(problems, cluster.ReplicationFails.On(cluster.KindVIP.Named(p.scope.VIP.String()),
+				text+"; if this gateway takes over the VIP, connections on which the partner sends first will be lost"))
 		}
 	}
 	return problems

@@ -75,20 +75,21 @@ func (a *Announcer) Describe(s *status.Status) {
 	counts, _ := a.relay.Counts() // syncSegment reports a failure
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	problem := func(object cluster.Object, reason cluster.Reason, effect cluster.Effect, format string, args ...any) {
-		s.Problems = append(s.Problems, cluster.Problem{Object: object, Reason: reason, Effect: effect, Message: fmt.Sprintf(format, args...)})
+	problem := func(object cluster.Object, kind *cluster.ProblemKind, format string, args ...any) {
+		s.Problems = append(s.Problems, kind.On(object, fmt.Sprintf(format, args...)))
 	}
 	device := cluster.KindInterface.Named(vip.SegmentOf(a.cfg.VIPs))
 	if a.failure != "" {
-		problem(device, cluster.Misconfigured, cluster.Drop, "cannot set up the gateways' segment: %s", a.failure)
+		problem(device, cluster.SegmentNotSetUp, "cannot set up the gateways' segment: %s", a.failure)
 	}
 	for _, name := range a.silentGateways {
-		problem(device, cluster.Misconfigured, cluster.Drop, "gateway %s is not heard on the segment, so packets that it relays are lost: "+
+		problem(device, cluster.SegmentPeerSilent, "gateway %s is not heard on the segment, so packets that it relays are lost: "+
 			"allow UDP port %d between the gateways, and give all of them the same routed VIPs and --segment-port", name, a.cfg.Port)
 	}
 	for _, v := range a.cfg.VIPs {
 		if fault := a.healthFault(v); fault != "" {
-			problem(cluster.KindVIP.Named(v.Addr.String()), cluster.Misconfigured, cluster.NoEffect, "%s; this gateway is not eligible to hold it", fault)
+			problem(cluster.KindVIP.Named(v.Addr.String()), cluster.HealthPortFails,
+				"%s; this gateway is not eligible to hold it", fault)
 		}
 		d := a.detours[v.Addr]
 		if d == nil {
@@ -105,7 +106,7 @@ func (a *Announcer) Describe(s *status.Status) {
 // describeDetour reports a VIP that has been relayed for long. That is a problem only if something, such as BGP or a load
 // balancer's health check, should have made the network deliver to the holder.
 func (cfg Config) describeDetour(s *status.Status, v vip.VIP) {
-	p := cluster.Problem{Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Relayed, Effect: cluster.NoEffect}
+	p := cluster.VIPRelayed.On(cluster.KindVIP.Named(v.Addr.String()), "")
 	switch {
 	case v.Cloud && cfg.SendsCopies:
 		// SendsCopies is set if there is a --mover, the program that moves this VIP through the cloud's API. Package mover
@@ -132,8 +133,9 @@ func (a *Announcer) GROProblems() (problems []cluster.Problem) {
 	features := check.MergesUDP() // by interface, the ethtool features that merge UDP datagrams
 	for _, name := range underlays {
 		if on := features[name]; len(on) > 0 {
-			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(
-				"the relay of routed and cloud VIPs drops the UDP datagrams that GRO has merged: run ethtool -K %s %s off", name, strings.Join(on, " off "))})
+			problems = append(problems, cluster.GROBreaksRelay.On(cluster.KindInterface.Named(name), fmt.Sprintf(
+				"the relay of routed and cloud VIPs drops the UDP datagrams that GRO has merged: run ethtool -K %s %s off", name,
+				strings.Join(on, " off "))))
 		}
 	}
 	return problems

@@ -131,12 +131,12 @@ type Site struct {
 
 // BuildView builds the page's data from a gateway's status.
 func BuildView(s status.Status, site Site) View {
-	faults := summary.Faults(s)
+	faults := summary.Problems(s)
 	v := View{
 		Gateway: s.Name, Node: s.Node, Version: s.Version, Timing: s.Timing, Started: s.Started, Live: s.Live, Error: s.Apply.Error,
 		VIPs: []VIP{}, Dropped: []Dropped{}, Problems: truncate(s.Problems, mostProblems),
 		Faults: len(faults), Causes: truncate(summary.Causes(faults), mostProblems), Holdings: summary.Holdings(summary.Holders(s)),
-		Blocks: summary.Blocks(s), NotesHeadline: summary.NotesHeadline(s.Notes), Notes: truncate(summary.Causes(summary.Notes(s.Notes)), mostProblems),
+		Blocks: summary.Blocks(s), NotesHeadline: summary.NotesHeadline(s.Notes), Notes: truncate(summary.Causes(s.Notes), mostProblems),
 	}
 	var free []netip.Addr
 	for _, x := range s.VIPs {

@@ -43,14 +43,14 @@ func (e *bandwidthDrops) review(now time.Duration, routes []cluster.PlannedRoute
 			continue
 		}
 		megabits := float64(counts[name].Bytes-before.Bytes) * 8 / 1e6 / (now - e.at).Seconds()
-		p := cluster.Problem{Object: cluster.KindRoute.Named(route.Name), Field: "spec.limits.bandwidth", Reason: cluster.OverLimit, Message: fmt.Sprintf(
+		object := cluster.KindRoute.Named(route.Name)
+		message := fmt.Sprintf(
 			"%.2f Mbit/s above the limit of %d Mbit/s are dropped, which affects all of the route's pods: give the busiest pod its own route, or raise the limit",
-			megabits, route.Limits.Megabits)}
+			megabits, route.Limits.Megabits)
 		if megabits > float64(route.Limits.Megabits) {
-			p.Effect = cluster.Drop
-			problems = append(problems, p)
+			problems = append(problems, cluster.FarOverBandwidth.OnField(object, "spec.limits.bandwidth", message))
 		} else {
-			notes = append(notes, p)
+			notes = append(notes, cluster.OverBandwidth.OnField(object, "spec.limits.bandwidth", message))
 		}
 	}
 	e.at, e.counts = now, counts

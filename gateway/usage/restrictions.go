@@ -75,10 +75,9 @@ func (c *Census) restrictionProblems() (problems []cluster.Problem) {
 	}
 	for _, route := range c.env.Plan().Routes {
 		if route.HasBandwidth() && nft.LacksRates() {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindRoute.Named(route.Name), Field: "spec.limits.bandwidth", Reason: cluster.Misconfigured,
-				Message: fmt.Sprintf("the gateway on %s does not enforce the limit: use a kernel with CONFIG_NFT_LIMIT", c.env.Node),
-			})
+			problems = append(problems, cluster.BandwidthNotEnforced.OnField(cluster.KindRoute.Named(route.Name),
+				"spec.limits.bandwidth", fmt.Sprintf(
+					"the gateway on %s does not enforce the limit: use a kernel with CONFIG_NFT_LIMIT", c.env.Node)))
 		}
 	}
 	return problems

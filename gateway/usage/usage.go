@@ -317,11 +317,9 @@ func (c *Census) notes(planned []cluster.PlannedRoute) (notes []cluster.Problem)
 		if len(all) > 1 {
 			others = fmt.Sprintf(", nor from %d other addresses or ports", len(all)-1)
 		}
-		notes = append(notes, cluster.Problem{
-			Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Unanswered, Effect: cluster.Drop,
-			Message: fmt.Sprintf("no reply from %s on any of %d connections%s: the partner is down, or its firewall does not allow %s%s",
-				worst.to, s.attempts, others, worst.vip, adviceForNodes(dialled, subnets())),
-		})
+		notes = append(notes, cluster.PartnerSilent.On(cluster.KindRoute.Named(r.Name), fmt.Sprintf(
+			"no reply from %s on any of %d connections%s: the partner is down, or its firewall does not allow %s%s",
+			worst.to, s.attempts, others, worst.vip, adviceForNodes(dialled, subnets()))))
 	}
 	return cluster.SortProblems(notes)
 }

@@ -193,11 +193,10 @@ func (f *Filter) Problems() []cluster.Problem {
 	problems := f.hostFirewall.problems()
 	for _, v6 := range []bool{false, true} {
 		if err, rejected := f.guardErrors.Load(v6); rejected {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.Object{Name: "nftables table " + steer.GuardName}, Reason: cluster.Misconfigured,
-				Message: fmt.Sprintf("is missing, so selected pods use the node's IP for a moment if other software flushes nftables: %v: "+
-					"make that software flush only its own tables", err),
-			})
+			problems = append(problems, cluster.GuardTableMissing.On(cluster.Object{Name: "nftables table " + steer.GuardName},
+				fmt.Sprintf(
+					"is missing, so selected pods use the node's IP for a moment if other software flushes nftables: %v: "+
+						"make that software flush only its own tables", err)))
 		}
 	}
 	return problems

@@ -185,7 +185,7 @@ func (w *firewall) problems() []cluster.Problem {
 	defer w.mu.Unlock()
 	var problems []cluster.Problem
 	if err := w.loop.Err(); err != nil {
-		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Message: err.Error() + ": will retry"})
+		problems = append(problems, cluster.FirewallNotOpened.On(doctor.HostFirewall, err.Error()+": will retry"))
 	}
 	if w.needsAccepts[true] {
 		problems = append(problems, w.reversePathProblems()...)
@@ -197,7 +197,9 @@ func (w *firewall) problems() []cluster.Problem {
 		//   - received is reported only if the drops include packets from nodes.
 		return kind != forwarded && l.kind[kind].dropsAll() && (kind != fromPods || !l.kind[inZone].dropsAll()) && (kind != received || w.fromNodes(l))
 	}) {
-		problems = append(problems, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String(), Harm: w.affectedTraffic()})
+		p := cluster.FirewallDrops.On(doctor.HostFirewall, d.String())
+		p.Harm = w.affectedTraffic()
+		problems = append(problems, p)
 	}
 	return problems
 }
@@ -254,7 +256,7 @@ func (w *firewall) notes() (notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, d := range w.describeDrops(func(l *losses, kind int) bool { return kind == forwarded && l.kind[kind].dropsAll() }) {
-		notes = append(notes, cluster.Problem{Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: d.String()})
+		notes = append(notes, cluster.FirewallOrPolicyDrops.On(doctor.HostFirewall, d.String()))
 	}
 	return notes
 }
@@ -266,11 +268,10 @@ func (w *firewall) reversePathProblems() (problems []cluster.Problem) {
 		w.log.Warn("the host's firewall cannot be read", "error", err)
 	}
 	for _, chain := range chains {
-		problems = append(problems, cluster.Problem{
-			Object: doctor.HostFirewall, Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.ReversePath.OfFamily(true).AsTotal(),
-			Message: "a strict reverse-path filter drops the packets of IPv6 VIPs, in " + chain +
-				": set IPv6_rpfilter=loose in /etc/firewalld/firewalld.conf (no, if firewalld does not know loose) and restart firewalld",
-		})
+		problems = append(problems, cluster.FirewallReversePath.On(doctor.HostFirewall,
+			"a strict reverse-path filter drops the packets of IPv6 VIPs, in "+chain+
+				": set IPv6_rpfilter=loose in /etc/firewalld/firewalld.conf (no, "+
+				"if firewalld does not know loose) and restart firewalld").HarmingFamily(true))
 	}
 	return problems
 }

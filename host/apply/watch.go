@@ -32,11 +32,11 @@ func TamperingProblems(what string) []cluster.Problem {
 	if what == "" {
 		return nil
 	}
-	return []cluster.Problem{{
-		Object: cluster.ObjectOf(what), Reason: cluster.Misconfigured, Effect: cluster.Drop, Harm: cluster.Rules.OfAll(),
-		Message: "belongs to Sallyport, but other software keeps removing or changing it, so it is restored only every few seconds: stop that software, " +
-			"or configure it to ignore foreign entries (systemd-networkd: ManageForeignRoutingPolicyRules=no and ManageForeignRoutes=no)",
-	}}
+	return []cluster.Problem{cluster.RulesContested.On(cluster.ObjectOf(what),
+		"belongs to Sallyport, but other software keeps removing or changing it, so it is restored only every few seconds: "+
+			"stop that software, "+
+			"or configure it to ignore foreign entries (systemd-networkd: "+
+			"ManageForeignRoutingPolicyRules=no and ManageForeignRoutes=no)")}
 }
 
 // Stuck returns the problem of an agent or gateway whose liveness check (/healthz) fails with err, because one of its loops
@@ -45,8 +45,6 @@ func Stuck(node string, err error) []cluster.Problem {
 	if err == nil {
 		return nil
 	}
-	return []cluster.Problem{{
-		Object: cluster.KindNode.Named(node), Reason: cluster.Misconfigured,
-		Message: strings.ReplaceAll(err.Error(), "\n", "; ") + ": check this host's kernel log, and restart the process",
-	}}
+	return []cluster.Problem{cluster.ApplyStuck.On(cluster.KindNode.Named(node),
+		strings.ReplaceAll(err.Error(), "\n", "; ")+": check this host's kernel log, and restart the process")}
 }

@@ -30,16 +30,14 @@ func CollectFacts(ctx context.Context, conflict *Conflicts, filter *apply.Filter
 		// A status's notes are only hints. Doctor turns one kind into problems: a gateway's notes about traffic without replies.
 		// For an agent, doctor has its own checks of such traffic.
 		if n.Reason == cluster.Unanswered && s.Program == "gateway" {
-			n.Effect = cluster.NoEffect // the fault may be the partner's, so this is only a warning
 			out.Problems = append(out.Problems, n)
 		}
 	}
 	out.Kernel.Missing = filter.Missing(ctx)
 	// Ask for all drops by the host's firewall, and not only those that stop every packet (onlyIfAllDropped is false). Doctor's
-	// firewall check reports these drops, so remove the status's problems that would repeat them. Keep a firewall problem that
-	// has a Field: it is about overwritten marks, and not about drops.
+	// firewall check reports these drops, so remove the status's problems that would repeat them.
 	if out.Firewall = filter.Dropped(ctx, false); len(out.Firewall) > 0 {
-		out.Problems = slices.DeleteFunc(out.Problems, func(p cluster.Problem) bool { return p.Harm.Fault == cluster.Firewall && p.Field == "" })
+		out.Problems = slices.DeleteFunc(out.Problems, func(p cluster.Problem) bool { return p.Is(cluster.FirewallDrops) })
 	}
 	return out
 }

@@ -26,11 +26,11 @@ func LeftBehind(h *layer2.Host, vips []netip.Addr) (problems []cluster.Problem) 
 			if slices.Contains(primary, l.Addr) {
 				message = fmt.Sprintf("has %s as this host's own address, so it cannot be a VIP: choose an unused address on the gateways' layer 2 network", l.Addr)
 			}
-			problems = append(problems, cluster.Problem{Object: cluster.KindInterface.Named(l.Interface), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: message})
+			problems = append(problems, cluster.VIPLeftBehind.On(cluster.KindInterface.Named(l.Interface), message))
 		}
 	}
 	if err != nil {
-		problems = append(problems, cluster.Problem{Object: cluster.Object{Name: "interfaces"}, Reason: cluster.Unreadable, Message: err.Error()})
+		problems = append(problems, cluster.KernelUnreadable.On(cluster.Object{Name: "interfaces"}, err.Error()))
 	}
 	return problems
 }

@@ -23,7 +23,7 @@ func LocalRoutes(vips []vip.VIP) (problems []cluster.Problem) {
 	}
 	routes, err := uplink.Routes(unix.RT_TABLE_LOCAL, unix.RTN_LOCAL)
 	if err != nil {
-		return []cluster.Problem{{Object: cluster.Object{Name: "routing table local"}, Reason: cluster.Unreadable, Message: err.Error()}}
+		return []cluster.Problem{cluster.KernelUnreadable.On(cluster.Object{Name: "routing table local"}, err.Error())}
 	}
 	for _, v := range vips {
 		for _, r := range routes {
@@ -33,11 +33,10 @@ func LocalRoutes(vips []vip.VIP) (problems []cluster.Problem) {
 			if !v.Cloud || addedByHolder || !r.Dst.Contains(v.Addr) {
 				continue
 			}
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindVIP.Named(v.Addr.String()), Reason: cluster.Misconfigured, Effect: cluster.Drop,
-				Message: fmt.Sprintf("other software has added the route local %s, so this node cannot reach the holder or relay to it: "+
-					"on Google Cloud, set ip_forwarding = false in /etc/default/instance_configs.cfg and restart the guest agent; then run ip route del table local local %[1]s", r.Dst),
-			})
+			problems = append(problems, cluster.VIPHasLocalRoute.On(cluster.KindVIP.Named(v.Addr.String()), fmt.Sprintf(
+				"other software has added the route local %s, so this node cannot reach the holder or relay to it: "+
+					"on Google Cloud, set ip_forwarding = false in /etc/default/instance_configs.cfg and restart the guest agent; "+
+					"then run ip route del table local local %[1]s", r.Dst)))
 		}
 	}
 	return problems

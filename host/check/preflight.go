@@ -30,9 +30,6 @@ import (
 	"github.com/sallyport/sallyport/vip/relay"
 )
 
-// PreflightCheck is the name of the doctor's checks that only Preflight runs.
-const PreflightCheck = "preflight"
-
 // arpTimeout is how long Preflight waits for another host to answer for a VIP.
 const arpTimeout = time.Second
 
@@ -79,7 +76,9 @@ func Preflight(ctx context.Context, plan Planned, log *slog.Logger) (doctor.Repo
 	p.agent.Problems, p.agent.Kernel = conflicts.Problems(), readKernel()
 	p.agent.Kernel.Missing = missing
 	if !hasVXLAN {
-		p.fail(cluster.Object{Name: "Linux " + p.agent.Kernel.Release}, "has no VXLAN driver", "install the module vxlan, or build the kernel with CONFIG_VXLAN")
+		p.fail(cluster.PreflightKernel.On(cluster.Object{Name: "Linux " + p.agent.Kernel.Release},
+			"has no VXLAN driver").
+			WithFix("install the module vxlan, or build the kernel with CONFIG_VXLAN"))
 	}
 	p.checkPorts(plan.Ports)
 	p.checkForwarding(plan.VIPs)
@@ -95,8 +94,8 @@ type preflight struct {
 	findings []doctor.Finding
 }
 
-func (p *preflight) fail(object cluster.Object, found, cure string) {
-	p.findings = append(p.findings, doctor.Finding{Check: PreflightCheck, Severity: doctor.Error, Where: p.agent.Node, Object: object, Found: found, Cure: cure})
+func (p *preflight) fail(problem cluster.Problem) {
+	p.findings = append(p.findings, doctor.Located{Problem: problem, Where: p.agent.Node}.Finding())
 }
 
 // report runs the doctor's usual checks on a made-up agent and, if there are VIPs, a made-up gateway on this host.
@@ -127,7 +126,9 @@ func (p *preflight) checkPorts(ports []Port) {
 		if _, number, err := net.SplitHostPort(port.Addr); err == nil && number != "0" {
 			name := strings.ToUpper(port.Network) + " port " + number
 			if other, used := flags[name]; used && other != port.Flag {
-				p.fail(cluster.Object{Name: port.Flag}, name+" is also that of "+other, "choose different ports")
+				p.fail(cluster.PreflightPort.On(cluster.Object{Name: port.Flag},
+					name+" is also that of "+other).
+					WithFix("choose different ports"))
 			}
 			flags[name] = port.Flag
 		}
@@ -146,7 +147,8 @@ func (p *preflight) checkPorts(ports []Port) {
 			n, _ := net.LookupPort(port.Network, number)
 			err = portowner.PortTaken(err, port.Network, uint16(n))
 		}
-		p.fail(cluster.Object{Name: port.Flag}, err.Error(), "free the port, or choose another; if Sallyport already runs here, use doctor without --preflight")
+		p.fail(cluster.PreflightPort.On(cluster.Object{Name: port.Flag}, err.Error()).
+			WithFix("free the port, or choose another; if Sallyport already runs here, use doctor without --preflight"))
 	}
 }
 
@@ -159,7 +161,8 @@ func (p *preflight) checkForwarding(vips []vip.VIP) {
 		needed bool
 	}{{"net.ipv4.ip_forward", has(false) || len(vips) == 0}, {"net.ipv6.conf.all.forwarding", has(true)}} {
 		if on, err := sysctl.Int(strings.ReplaceAll(s.sysctl, ".", "/")); s.needed && err == nil && on == 0 {
-			p.fail(cluster.KindSysctl.Named(s.sysctl), "is 0, so this host forwards nothing for its pods", "set it to 1, in /etc/sysctl.d")
+			p.fail(cluster.PreflightForwarding.Advise(cluster.KindSysctl.Named(s.sysctl),
+				"is 0, so this host forwards nothing for its pods"))
 		}
 	}
 }
@@ -185,11 +188,11 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 		object := cluster.KindVIP.Named(given.Addr.String())
 		v, err := vip.Resolve(given, interfaces)
 		if err = errors.Join(err, h.CheckFamily(given), given.CheckBlock(interfaces, routers)); err != nil {
-			p.fail(object, err.Error(), "")
+			p.fail(cluster.PreflightInterface.On(object, err.Error()))
 			continue
 		}
 		if i := slices.IndexFunc(v.Addrs(), func(a netip.Addr) bool { return slices.Contains(routers, a) }); i >= 0 {
-			p.fail(object, v.Addrs()[i].String()+" is this host's router", chooseAnother)
+			p.fail(cluster.PreflightVIPInUse.Advise(object, v.Addrs()[i].String()+" is this host's router"))
 			continue
 		}
 		if v.Routed {
@@ -201,17 +204,17 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 	return nil
 }
 
-const chooseAnother = "choose an unused address on the gateways' layer 2 network, outside the DHCP range"
-
 // checkRouted checks that the host can forward a routed (BGP or cloud) VIP's packets to its holder. No probe can tell whether
 // such an address is free.
 func (p *preflight) checkRouted(v vip.VIP) {
 	object := cluster.KindVIP.Named(v.Addr.String())
 	if _, _, found := uplink.Default(&netlink.Handle{}, v.Addr.Is6(), v.Uplink); !found {
-		p.fail(object, "this host has no uplink for it", "give the host a default route, or name the uplink as in "+v.Addr.String()+"@eth0,routed")
+		p.fail(cluster.PreflightInterface.On(object, "this host has no uplink for it").
+			WithFix("give the host a default route, or name the uplink as in " + v.Addr.String() + "@eth0,routed"))
 	}
 	if err := relay.Probe(v); err != nil {
-		p.fail(object, err.Error(), "use a kernel that has these options")
+		p.fail(cluster.PreflightKernel.On(object, err.Error()).
+			WithFix("use a kernel that has these options"))
 	}
 }
 
@@ -228,7 +231,8 @@ func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP)
 		}
 		object := cluster.KindInterface.Named(interfaceAddr.Interface)
 		if link.Flags&net.FlagRunning == 0 {
-			p.fail(object, "is down, or has no carrier", "bring it up")
+			p.fail(cluster.PreflightInterface.On(object, "is down, or has no carrier").
+				WithFix("bring it up"))
 			return nil
 		}
 		// Nodes send tunnel packets to the first address: the VIP's via= address, or else the VIP. That interface needs IPv6's
@@ -238,7 +242,9 @@ func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP)
 			needed += tunnel.OverheadIPv6
 		}
 		if i == 0 && link.MTU < needed {
-			p.fail(object, fmt.Sprintf("has an MTU of %d, too small for the tunnel", link.MTU), fmt.Sprintf("raise it to %d or more", needed))
+			p.fail(cluster.PreflightInterface.On(object,
+				fmt.Sprintf("has an MTU of %d, too small for the tunnel", link.MTU)).
+				WithFix(fmt.Sprintf("raise it to %d or more", needed)))
 		}
 	}
 	setting, err := h.ARPBlockingSysctl(v)
@@ -247,14 +253,13 @@ func (p *preflight) checkSegment(ctx context.Context, h *layer2.Host, v vip.VIP)
 	}
 	// setting is "NAME is VALUE" for a sysctl that keeps this host from answering ARP for the VIP, or "".
 	if name, value, muted := strings.Cut(setting, " "); muted {
-		p.agent.Problems = append(p.agent.Problems, cluster.Problem{
-			Object: cluster.KindSysctl.Named(name), Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: doctor.ARPIgnoreMessage(value, v.Addr),
-		})
+		p.agent.Problems = append(p.agent.Problems, doctor.ARPIgnored(name, value, v.Addr))
 	}
 	other, taken, err := h.Probe(ctx, v, arpTimeout)
 	if taken {
-		p.fail(cluster.KindVIP.Named(v.Addr.String()), fmt.Sprintf("is in use: %s answers for %s on %s", other.MAC, other.Addr, other.Interface),
-			chooseAnother+"; if you are adding a gateway, this may be the VIP's holder")
+		p.fail(cluster.PreflightVIPInUse.On(cluster.KindVIP.Named(v.Addr.String()),
+			fmt.Sprintf("is in use: %s answers for %s on %s", other.MAC, other.Addr, other.Interface)).
+			WithFix(cluster.PreflightVIPInUse.Fix + "; if you are adding a gateway, this may be the VIP's holder"))
 	}
 	return err
 }

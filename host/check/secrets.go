@@ -12,10 +12,8 @@ import (
 func Exposed(secrets ...string) (found []cluster.Problem) {
 	for _, file := range secrets {
 		if file != "" && safefile.Exposed(file) {
-			found = append(found, cluster.Problem{
-				Object: cluster.Object{Name: file}, Reason: cluster.Misconfigured,
-				Message: fmt.Sprintf("other users of this host can read this secret: chmod 600 %s, and rotate the secret if they must not know it", file),
-			})
+			found = append(found, cluster.SecretExposed.On(cluster.Object{Name: file}, fmt.Sprintf(
+				"other users of this host can read this secret: chmod 600 %s, and rotate the secret if they must not know it", file)))
 		}
 	}
 	return found

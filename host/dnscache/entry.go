@@ -54,16 +54,18 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 			// MostOfWildcard is how many hostnames the cache keeps for one wildcard. The check of len(entries) is a shortcut:
 			// with fewer entries, countUnder cannot reach the limit.
 			if host[0] == '*' && len(entries) >= MostOfWildcard && countUnder(host, r.VIP(), entries) >= MostOfWildcard {
-				found = append(found, cluster.Problem{
-					Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + host + "]", Reason: cluster.NotResolved, Effect: cluster.Bypass,
-					Message: fmt.Sprintf("%s has reached the limit of %d names, so the least recently used are dropped; a pod that has cached such a name's address "+
-						"cannot connect until it resolves the name again: use narrower wildcards, or write the partner's cidr", host, MostOfWildcard),
-				})
+				found = append(found, cluster.WildcardFull.OnField(cluster.KindRoute.Named(r.Name),
+					"spec.destinations[host="+host+"]", fmt.Sprintf(
+						"%s has reached the limit of %d names, so the least recently used are dropped; "+
+							"a pod that has cached such a name's address "+
+							"cannot connect until it resolves the name again: use narrower wildcards, or write the partner's cidr", host,
+						MostOfWildcard)))
 			}
 		}
 	}
 	for _, e := range entries {
 		var says string
+		kind := cluster.HostnameUnresolved
 		switch {
 		case e.Failure != "" && len(e.Addresses) > 0:
 			says = fmt.Sprintf("%s, since %s; the last addresses stay in effect", e.Failure, e.Since.UTC().Format(time.RFC3339))
@@ -71,13 +73,14 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 			says = fmt.Sprintf("%s, since %s; the route's pods get no address for it: correct the name, give the gateways a --names-server that knows it, or write the partner's cidr",
 				e.Failure, e.Since.UTC().Format(time.RFC3339))
 		case len(e.Addresses) >= MostAddresses:
+			kind = cluster.TooManyAddresses
 			says = fmt.Sprintf("%s had %d or more addresses within a day, and only that many are kept, so a pod that has cached an older one cannot connect: write the partner's cidr", e.Host, MostAddresses)
 		default:
 			continue
 		}
 		for _, r := range routes {
 			if r.VIP() == e.VIP && slices.Contains(r.Hosts, e.Host) {
-				found = append(found, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Field: "spec.destinations[host=" + e.Host + "]", Reason: cluster.NotResolved, Message: says})
+				found = append(found, kind.OnField(cluster.KindRoute.Named(r.Name), "spec.destinations[host="+e.Host+"]", says))
 			}
 		}
 	}

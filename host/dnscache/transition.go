@@ -84,11 +84,9 @@ func (ts Transitions) Notes() (notes []cluster.Problem) {
 		for _, d := range t.Replaced {
 			replaced = append(replaced, cmp.Or(d.Host, d.CIDR.String()))
 		}
-		notes = append(notes, cluster.Problem{
-			Object: cluster.KindRoute.Named(route), Field: "spec.destinations", Reason: cluster.NotResolved,
-			Message: fmt.Sprintf("the removed destinations %s stay in effect until %v after the new hosts %s have been resolved",
-				strings.Join(replaced, ", "), podsCacheFor, strings.Join(t.Hosts, ", ")),
-		})
+		notes = append(notes, cluster.DestinationsLinger.OnField(cluster.KindRoute.Named(route), "spec.destinations", fmt.Sprintf(
+			"the removed destinations %s stay in effect until %v after the new hosts %s have been resolved",
+			strings.Join(replaced, ", "), podsCacheFor, strings.Join(t.Hosts, ", "))))
 	}
 	return cluster.SortProblems(notes)
 }

@@ -123,7 +123,7 @@ func TestEachCheck(t *testing.T) {
 		{"not probed", func(h []Host) { h[2].Paths[0].Error = "no NET_RAW" }, "mtu", Warning, "n1", "no NET_RAW"},
 		{"marks are reflected", func(h []Host) { h[2].Kernel.FwmarkReflect = true }, "mark", Error, "n1", "fragmentation needed"},
 		{"ARP", func(h []Host) {
-			h[1].Problems = []cluster.Problem{{Object: cluster.KindSysctl.Named("eth0.arp_ignore"), Message: "is 8"}}
+			h[1].Problems = []cluster.Problem{ARPIgnored("eth0.arp_ignore", "is 8", vip)}
 		}, "arp", Error, "n2", "is 8"},
 		{"kube-proxy", func(h []Host) { h[1].Kernel.IPVSAddrs = []netip.Addr{vip} }, "kube-proxy", Error, "n2", "192.0.2.10"},
 		{"kube-proxy's mode ipvs", func(h []Host) { h[2].Kernel.IPVSAddrs = []netip.Addr{netip.MustParseAddr("10.96.0.1")} }, "kube-proxy", Warning, "n1", "through a Service"},
@@ -201,7 +201,7 @@ func TestAReportKeepsItsFacts(t *testing.T) {
 func TestADeadPathBesideCiliumNamesItsHostFirewall(t *testing.T) {
 	for _, cilium := range []bool{false, true} {
 		found := paths(Host{Kernel: Kernel{Cilium: cilium}, Paths: []Path{{To: netip.MustParseAddr("192.0.2.10")}}})
-		if len(found) != 1 || strings.Contains(found[0].Cure, "CiliumClusterwideNetworkPolicy") != cilium {
+		if len(found) != 1 || strings.Contains(found[0].Fix, "CiliumClusterwideNetworkPolicy") != cilium {
 			t.Errorf("Cilium %t: %+v", cilium, found)
 		}
 	}

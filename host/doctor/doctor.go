@@ -11,18 +11,19 @@ import (
 )
 
 // Severity of a Finding.
-type Severity string
+type Severity = cluster.Severity
 
 // Severities.
 const (
-	Error   Severity = "error"   // something does not work
-	Warning Severity = "warning" // something may not work, now or at the next failure
-	Info    Severity = "info"    // worth knowing
+	Error   = cluster.Error
+	Warning = cluster.Warning
+	Info    = cluster.Info
 )
 
-// Finding is one result of a check, about one host or about all.
+// Finding is a problem in the form that `sallyport doctor` prints.
 type Finding struct {
 	Check    string         `json:"check"`
+	Code     cluster.Code   `json:"code,omitempty"`
 	Severity Severity       `json:"severity"`
 	Where    string         `json:"where,omitempty"` // node, "" for all
 	Object   cluster.Object `json:"object,omitzero"`
@@ -150,37 +151,83 @@ type Report struct {
 	Facts []Host `json:"facts,omitempty"`
 }
 
+// Located is a problem, with the node that has it. Where is "" for a problem of the cluster.
+type Located struct {
+	cluster.Problem
+	Where string
+}
+
+// Problems returns what the checks find, and the problems that the hosts report themselves.
+func Problems(hosts []Host) (all []Located) {
+	for _, check := range clusterChecks {
+		for _, p := range check(hosts) {
+			all = append(all, Located{Problem: p})
+		}
+	}
+	for _, h := range hosts {
+		for _, p := range problemsOf(h) {
+			found := Located{Problem: p}
+			if !clusterWide(p.Object) {
+				found.Where = h.Node
+			}
+			all = append(all, found)
+		}
+	}
+	return all
+}
+
+// problemsOf runs the checks of one host. A result replaces the host's own report of the same kind and object.
+func problemsOf(h Host) (found []cluster.Problem) {
+	for _, check := range hostChecks {
+		found = append(found, check(h)...)
+	}
+	reported := slices.DeleteFunc(slices.Clone(h.Problems), func(own cluster.Problem) bool {
+		return slices.ContainsFunc(found, func(p cluster.Problem) bool { return p.Code == own.Code && p.Object == own.Object })
+	})
+	return append(found, reported...)
+}
+
+// clusterWide reports whether all hosts see the object alike.
+func clusterWide(o cluster.Object) bool {
+	switch o.Kind {
+	case cluster.KindRoute, cluster.KindPod, cluster.KindNamespace, cluster.KindNode:
+		return true
+	}
+	return false
+}
+
+// OwnProblems is the check under which the problems are listed whose kind names none.
+const OwnProblems = "problems"
+
+// Finding returns the problem as doctor prints it.
+func (p Located) Finding() Finding {
+	kind, _ := p.Code.Kind()
+	f := Finding{
+		Check: cmp.Or(kind.Check, OwnProblems), Code: p.Code, Severity: p.Severity(), Where: p.Where,
+		Object: p.Object, Found: p.Found(), Cure: p.Fix,
+	}
+	if p.Field != "" {
+		f.Found = p.Field + ": " + f.Found
+	}
+	if string(p.Reason) != f.Check {
+		f.Reason = p.Reason
+	}
+	return f
+}
+
 // Examine runs every check. A finding that several programs share, about a host or the cluster, appears once.
 func Examine(hosts []Host, silent []Silent) Report {
 	r := Report{Hosts: len(hosts), Findings: []Finding{}, Silent: append([]Silent{}, silent...), Facts: hosts}
-	for _, c := range Checks {
-		if c.All != nil {
-			r.add(c.Name, "", c.All(hosts))
-		}
-		for _, h := range hosts {
-			if c.Host != nil {
-				r.add(c.Name, h.Node, c.Host(h))
-			}
-		}
+	for _, p := range Problems(hosts) {
+		r.Findings = append(r.Findings, p.Finding())
 	}
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int {
-		return cmp.Or(cmp.Compare(severityOrder[a.Severity], severityOrder[b.Severity]), strings.Compare(a.Where, b.Where), strings.Compare(a.Object.String(), b.Object.String()),
-			strings.Compare(a.Check, b.Check), strings.Compare(a.Found, b.Found), strings.Compare(a.Cure, b.Cure), cmp.Compare(a.Reason, b.Reason))
+		return cmp.Or(a.Severity.Compare(b.Severity), strings.Compare(a.Where, b.Where),
+			strings.Compare(a.Object.String(), b.Object.String()), strings.Compare(a.Check, b.Check),
+			strings.Compare(a.Found, b.Found), strings.Compare(a.Cure, b.Cure), cmp.Compare(a.Reason, b.Reason))
 	})
 	r.Findings = slices.Compact(r.Findings)
 	return r
-}
-
-var severityOrder = map[Severity]int{Error: 0, Warning: 1, Info: 2}
-
-func (r *Report) add(check, where string, found []Finding) {
-	for _, f := range found {
-		f.Check = check
-		if f.Where == "" && !f.clusterWide() {
-			f.Where = where
-		}
-		r.Findings = append(r.Findings, f)
-	}
 }
 
 // Page is the page of the documentation that has an entry for each check.
@@ -188,23 +235,6 @@ const Page = "docs/troubleshooting.md"
 
 // Entry returns the link to the finding's entry on Page.
 func (f Finding) Entry() string { return Page + "#doctor-" + f.Check }
-
-// clusterWide reports whether the finding is about an object of the cluster, which all hosts see alike.
-func (f Finding) clusterWide() bool {
-	switch f.Object.Kind {
-	case cluster.KindRoute, cluster.KindPod, cluster.KindNamespace, cluster.KindNode:
-		return true
-	}
-	return false
-}
-
-// withReason gives the findings a reason.
-func withReason(reason cluster.Reason, found []Finding) []Finding {
-	for i := range found {
-		found[i].Reason = reason
-	}
-	return found
-}
 
 // Errors reports whether any finding has the severity Error.
 func (r Report) Errors() bool {
@@ -215,9 +245,11 @@ func (r Report) Errors() bool {
 func (r Report) RootFindings() []Finding {
 	unheld := map[cluster.Object]bool{}
 	for _, f := range r.Findings {
-		if vip, err := netip.ParseAddr(f.Object.Name); err == nil && f.Check == "holder" && f.Severity == Error {
+		if vip, err := netip.ParseAddr(f.Object.Name); err == nil && f.Check == cluster.VIPUnheld.Check && f.Severity == Error {
 			unheld[Path{To: vip}.object()] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(r.Findings), func(f Finding) bool { return unheld[f.Object] && f.Found == noPingFound })
+	return slices.DeleteFunc(slices.Clone(r.Findings), func(f Finding) bool {
+		return unheld[f.Object] && (f.Code == cluster.VIPUnreachable.Code || f.Code == cluster.VIPFiltered.Code)
+	})
 }

@@ -13,11 +13,11 @@ import (
 
 // mergedUDP finds a gateway's interfaces on which GRO merges forwarded UDP packets. Linux cannot forward a merged VXLAN-GPE
 // packet, so such a gateway loses tunnel packets while it relays them to another gateway, as during a handover.
-func mergedUDP(h Host) (out []Finding) {
+func mergedUDP(h Host) (out []cluster.Problem) {
 	for name, features := range h.Kernel.MergesUDP {
-		out = append(out, finding(Warning, cluster.KindInterface.Named(name),
-			"has "+strings.Join(features, " and ")+" on, so this gateway can lose pods' packets while it relays them",
-			"run ethtool -K "+name+" "+strings.Join(features, " off ")+" off, if tunnel packets arrive by this interface")...)
+		out = append(out, cluster.GROMergesUDP.On(cluster.KindInterface.Named(name),
+			"has "+strings.Join(features, " and ")+" on, so this gateway can lose pods' packets while it relays them").
+			WithFix("run ethtool -K "+name+" "+strings.Join(features, " off ")+" off, if tunnel packets arrive by this interface"))
 	}
 	return out
 }
@@ -25,7 +25,7 @@ func mergedUDP(h Host) (out []Finding) {
 // podTunnels finds pods that send VXLAN or Geneve through a VIP, on a node whose gateway may hold a VIP. While that node holds
 // the VIP, such a pod's checksum offload gives wrong outer UDP checksums, as it does with plain masquerading. A gateway cannot hold
 // a VIP if it only votes, or if the VIP's node= option excludes it.
-func podTunnels(hosts []Host) (out []Finding) {
+func podTunnels(hosts []Host) (out []cluster.Problem) {
 	mayHold := map[string]bool{}
 	for _, h := range hosts {
 		if h.Program == "gateway" && slices.ContainsFunc(h.VIPs, func(v VIP) bool { return v.WhyIneligible != status.VoteOnly && !v.ExcludedByNode }) {
@@ -37,20 +37,19 @@ func podTunnels(hosts []Host) (out []Finding) {
 			continue
 		}
 		for _, pod := range h.Kernel.TunnellingPods {
-			out = append(out, finding(Info, cluster.KindPod.Named("address "+pod.String()),
-				"sends VXLAN or Geneve through a VIP, and its UDP checksums can be wrong while its node "+h.Node+" holds that VIP",
-				"run ethtool -K eth0 tx off in the pod, or move the pod to a node without a gateway")...)
+			out = append(out, cluster.PodSendsTunnels.Advise(cluster.KindPod.Named("address "+pod.String()),
+				"sends VXLAN or Geneve through a VIP, and its UDP checksums can be wrong while its node "+h.Node+" holds that VIP"))
 		}
 	}
 	return out
 }
 
 // fragments finds a node with br_netfilter that has fragmented IPv6 datagrams for the tunnel.
-func fragments(h Host) []Finding {
+func fragments(h Host) []cluster.Problem {
 	if !h.Kernel.Refragments {
 		return nil
 	}
-	return finding(Info, cluster.KindSysctl.Named("net.bridge.bridge-nf-call-ip6tables"),
-		"is 1, and this node has fragmented IPv6 datagrams for the tunnel: those of pods behind a bridge are lost on a path with a smaller MTU",
-		"keep the pods' datagrams within the path MTU, or set it to 0 if neither kube-proxy nor the CNI needs it")
+	return []cluster.Problem{cluster.BridgeRefragments.Advise(cluster.KindSysctl.Named("net.bridge.bridge-nf-call-ip6tables"),
+		"is 1, and this node has fragmented IPv6 datagrams for the tunnel: "+
+			"those of pods behind a bridge are lost on a path with a smaller MTU")}
 }

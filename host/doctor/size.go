@@ -31,7 +31,7 @@ type Neighbours struct {
 const otherNeighbours = 256
 
 // neighbours warns if a gateway's ARP or NDP table is too small for all nodes on its link.
-func neighbours(h Host) (out []Finding) {
+func neighbours(h Host) (out []cluster.Problem) {
 	for _, n := range h.Kernel.Neighbours {
 		needed := n.Nodes + otherNeighbours
 		if n.Nodes == 0 || needed <= n.Limit {
@@ -42,9 +42,10 @@ func neighbours(h Host) (out []Finding) {
 			family = "ipv6"
 		}
 		enough := 1 << bits.Len(uint(needed)) // the next power of two
-		out = append(out, finding(Warning, cluster.KindSysctl.Named("net."+family+".neigh.default.gc_thresh3"),
-			fmt.Sprintf("is %d, but a holder needs a neighbour entry for each of the %d nodes on its link, and for its own pods: a full table drops replies", n.Limit, n.Nodes),
-			fmt.Sprintf("set it to %d, and gc_thresh2 to %d", 2*enough, enough))...)
+		out = append(out, cluster.NeighbourTableSmall.On(cluster.KindSysctl.Named("net."+family+".neigh.default.gc_thresh3"),
+			fmt.Sprintf("is %d, but a holder needs a neighbour entry for each of the %d nodes on its link, and for its own pods: "+
+				"a full table drops replies", n.Limit, n.Nodes)).
+			WithFix(fmt.Sprintf("set it to %d, and gc_thresh2 to %d", 2*enough, enough)))
 	}
 	return out
 }
@@ -52,15 +53,15 @@ func neighbours(h Host) (out []Finding) {
 var wholeCluster = cluster.Object{Name: "cluster"}
 
 // size warns if the cluster exceeds the supported sizes of docs/reference/sizing.md.
-func size(hosts []Host) (out []Finding) {
+func size(hosts []Host) (out []cluster.Problem) {
 	check := func(what string, supported int, of func(Size) int) {
 		most := 0
 		for _, h := range hosts {
 			most = max(most, of(h.Size))
 		}
 		if most > supported {
-			out = append(out, finding(Warning, wholeCluster, fmt.Sprintf("has %d %s, and Sallyport supports %d", most, what, supported),
-				"check the gateways' memory, and that sallyport_apply_seconds stays below 0.4")...)
+			out = append(out, cluster.ClusterTooLarge.Advise(wholeCluster,
+				fmt.Sprintf("has %d %s, and Sallyport supports %d", most, what, supported)))
 		}
 	}
 	check("nodes", 5000, func(s Size) int { return s.Nodes })
@@ -79,11 +80,12 @@ const (
 
 // apiLoad warns if agents watch all Nodes of a large cluster. One such agent is enough, because doctor may have queried only
 // a few.
-func apiLoad(hosts []Host) []Finding {
+func apiLoad(hosts []Host) []cluster.Problem {
 	for _, h := range hosts {
 		if n := h.Size.Nodes; h.Size.WatchesAllNodes && n > manyNodes {
-			return finding(Warning, wholeCluster, fmt.Sprintf("each agent watches all %d Nodes, so the API servers send them about %d events a second", n, n*n/nodeReportSeconds),
-				"give the agents --gateway-nodes (Helm: agent.watchAllNodes=false)")
+			return []cluster.Problem{cluster.AgentsWatchAllNodes.Advise(wholeCluster,
+				fmt.Sprintf("each agent watches all %d Nodes, so the API servers send them about %d events a second", n,
+					n*n/nodeReportSeconds))}
 		}
 	}
 	return nil

@@ -14,15 +14,19 @@ const (
 	// HelloEvery is the shortest time between two hellos of an agent, and helloAtLeastEvery the longest.
 	HelloEvery        = 5 * time.Second
 	helloAtLeastEvery = time.Minute
+	// MostProblems keeps a hello below maxBodyBytes.
+	MostProblems = 16
 )
 
-// Hello is an agent's periodic message to a holder. It lists the VIPs that the agent has rules for, and their blocks: the CIDRs
-// of further egress IPs that move with a VIP. The request's source address identifies the node.
+// Hello is all that an agent reports of its state to a holder. It lists the VIPs that the agent has rules for, and their blocks:
+// the CIDRs of further egress IPs that move with a VIP. The request's source address identifies the node.
 type Hello struct {
 	VIPs   []netip.Addr   `json:"vips"`
 	Blocks cluster.Blocks `json:"blocks,omitempty"`
 	// Stopped has the VIPs that none of the node's pods can use, each with the node's faults that drop the traffic to it.
 	Stopped map[netip.Addr]cluster.Faults `json:"stopped,omitempty"`
+	// Problems are the node's problems with routes, which go into the routes' conditions. There are at most MostProblems.
+	Problems []cluster.Problem `json:"problems,omitempty"`
 }
 
 // Welcome is the answer to a Hello.

@@ -37,7 +37,7 @@ const (
 	readTimeout = 30 * time.Second
 	// maxResponseBytes limits a response. It has room for a thousand hostnames with a thousand addresses each.
 	maxResponseBytes = 128 << 20
-	// maxHeaderBytes limits a request's URL and headers, which carry the arguments of Confirm and an agent's problems.
+	// maxHeaderBytes limits a request's URL and headers, which carry the arguments of Confirm.
 	maxHeaderBytes = 32 << 10
 )
 
@@ -58,8 +58,8 @@ type Server struct {
 	// Confirm returns the hostname's cache entry once that is applied. It returns an error if no route of the VIP has the
 	// hostname.
 	Confirm func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error)
-	// OnProblems receives an agent's problems, each time the agent polls or reports them. It may be nil.
-	OnProblems func(vip, agent netip.Addr, report ProblemReport)
+	// OnPoll is called each time an agent polls. It may be nil.
+	OnPoll func(vip, agent netip.Addr)
 	// ServesCache reports whether this server currently serves a VIP's DNS cache. Each VIP has its own cache, and a client may
 	// ask at one VIP for the cache of another, such as one without a holder. ServesCache may be nil, which means always.
 	ServesCache func(vip netip.Addr) bool
@@ -105,12 +105,6 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	mux.HandleFunc("POST "+lackingPath, s.onlyNodes(at.Addr(), s.findLacking))
 	mux.HandleFunc("DELETE "+connectionsPath, s.onlyNodes(at.Addr(), s.forgetConnections))
 	mux.HandleFunc("PUT "+podsPath, s.limited(s.handleNewPod))
-	mux.HandleFunc("PUT "+problemsPath, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) {
-		if s.OnProblems != nil {
-			s.OnProblems(vip, from, reportOf(r))
-		}
-		w.WriteHeader(http.StatusNoContent)
-	}))
 	server := &http.Server{
 		Handler: mux, MaxHeaderBytes: maxHeaderBytes, ReadHeaderTimeout: readTimeout, IdleTimeout: 2 * pollTimeout,
 		ConnContext: withTTL, ErrorLog: slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug),
@@ -147,8 +141,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, from, vip netip.A
 		s.confirm(w, r, vip)
 		return
 	}
-	if s.OnProblems != nil && r.UserAgent() == Agent { // an agent's poll also carries its problems
-		s.OnProblems(vip, from, reportOf(r))
+	if s.OnPoll != nil && r.UserAgent() == Agent {
+		s.OnPoll(vip, from)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), pollTimeout)
 	defer cancel()

@@ -55,7 +55,6 @@ func (c *Client) findStandIn(ctx context.Context) (found *dnscache.Cache) {
 	defer cancel()
 	var all sync.WaitGroup
 	for _, other := range c.StandIns() {
-		other.Problems = c.Problems
 		all.Go(func() {
 			if cache, _ := other.poll(ctx); cache != nil && c.standIn.CompareAndSwap(nil, other) {
 				found = cache

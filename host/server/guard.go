@@ -61,10 +61,8 @@ func TokenProblems(file string) []cluster.Problem {
 	if err == nil {
 		return nil
 	}
-	return []cluster.Problem{{
-		Object: cluster.Object{Name: "HTTP endpoint"}, Reason: cluster.Unreadable,
-		Message: err.Error() + ": restore the file; until then, other hosts cannot read the paths that show pod names",
-	}}
+	return []cluster.Problem{cluster.TokenFileUnreadable.On(cluster.Object{Name: "HTTP endpoint"},
+		err.Error()+": restore the file; until then, other hosts cannot read the paths that show pod names")}
 }
 
 // Reasons for refusing a request.

@@ -121,7 +121,7 @@ var (
 	descDropped        = desc("dropped_packets_total", "Packets dropped on this host, by reason.", "reason")
 	descExclusiveDrops = desc("exclusive_dropped_packets_total",
 		"Packets dropped on this node by an exclusive route, by the sending pod's namespace. Limited to the namespaces with the most pods on the node.", "namespace")
-	descProblems = desc("problems", "Current problems, by reason. GET /status lists them.", "reason")
+	descProblems = desc("problems", "Current problems, by reason and code. GET /status lists them.", "reason", "code")
 )
 
 // longestLabel limits a label value, in bytes, and is longer than any Kubernetes name. Values are also escaped, because
@@ -213,12 +213,12 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 	for namespace, n := range s.ExclusiveDrops {
 		counter(descExclusiveDrops, n.Packets, namespace)
 	}
-	problems := map[string]int{}
+	problems := map[[2]string]int{}
 	for _, p := range s.Problems {
-		problems[string(p.Reason)]++
+		problems[[2]string{string(p.Reason), string(p.Code)}]++
 	}
-	for reason, n := range problems {
-		gauge(descProblems, float64(n), reason)
+	for labels, n := range problems {
+		gauge(descProblems, float64(n), labels[:]...)
 	}
 }
 

@@ -115,3 +115,6 @@ type Relay struct {
 	// Seconds is for how long packets have kept being relayed to this holder; 0 while the network delivers here.
 	Seconds float64 `json:"seconds"`
 }
+
+// IsQuorum reports whether so many of the gateways are enough to elect a holder.
+func IsQuorum(voters, replicas int) bool { return voters > replicas/2 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host/doctor"
 )
 
 // This file has the step of `sallyport trace` that compares the pod's conntrack entries on its node with those on the VIP's
@@ -27,7 +26,7 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 	case unsteered < 0: // all connections are steered
 	case w.Agent.IPVS && w.Dialled != (cluster.Packet{}):
 		w.add(Wrong, fmt.Sprintf("the connection from port %d is not steered: kube-proxy in IPVS mode applies Service DNAT after Sallyport's rules", w.Agent.Connections[unsteered].From.Port()),
-			vip.String(), doctor.IPVSAdvice)
+			vip.String(), cluster.KubeProxyIPVS.Fix)
 	default:
 		w.add(Note, fmt.Sprintf("the connection from port %d was opened before this route applied", w.Agent.Connections[unsteered].From.Port()),
 			"new connections use "+vip.String(), "wait: the agent ends it after about 20 s; with failClosed: false, make the application reconnect")

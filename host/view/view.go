@@ -161,11 +161,8 @@ func (v *View) deliver(s cluster.Snapshot) bool {
 	if v.savedRemainder != nil {
 		switch {
 		case s.Empty():
-			s.Problems = append(s.Problems, cluster.Problem{
-				Object: cluster.Object{Name: "source"}, Reason: cluster.Unreadable,
-				Message: "it has no objects at all: using the saved cluster state until it has some",
-				Harm:    cluster.StaleView.OfAll(),
-			})
+			s.Problems = append(s.Problems, cluster.SourceEmpty.On(cluster.Object{Name: "source"},
+				"it has no objects at all: using the saved cluster state until it has some"))
 		case !s.Incomplete(): // the source has read everything: keep only the saved forms of invalid objects
 			*v.savedRemainder = s.LastValidVersions(*v.savedRemainder)
 		}

@@ -41,10 +41,9 @@ func (s *Server) Problems() (problems []cluster.Problem) {
 	// DeniedPods maps each pod's address to its namespace, so a namespace can repeat. SortProblems removes the duplicates.
 	for _, namespace := range allowed.DeniedPods {
 		if _, tried := s.denied.last[namespace]; tried {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindRoute.Named(allowed.Route), Field: "spec.namespaceSelector", Reason: cluster.NotAllowed, Effect: cluster.Drop,
-				Message: "a proxy's forward refuses the pods of namespace " + namespace + ": permit that namespace, or stop its calls",
-			})
+			problems = append(problems, cluster.ProxyRefusesNamespace.OnField(cluster.KindRoute.Named(allowed.Route),
+				"spec.namespaceSelector",
+				"a proxy's forward refuses the pods of namespace "+namespace+": permit that namespace, or stop its calls"))
 		}
 	}
 	return cluster.SortProblems(problems)

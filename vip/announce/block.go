@@ -238,19 +238,15 @@ func (b *Block) setInterfaceAddr(e *layer2.InterfaceAddr) {
 // Problems reports a listener that fails, and other hosts that use the block's addresses.
 func (b *Block) Problems() (problems []cluster.Problem) {
 	if err := b.loop.Err(); err != nil {
-		problems = append(problems, cluster.Problem{
-			Object: cluster.KindVIP.Named(b.vip.Addr.String()), Reason: cluster.Misconfigured, Harm: cluster.ARP.Of(b.vip.Addr),
-			Message: "cannot answer ARP or NDP for its block: " + err.Error(),
-		})
+		problems = append(problems, cluster.BlockNotAnnounced.On(cluster.KindVIP.Named(b.vip.Addr.String()),
+			"cannot answer ARP or NDP for its block: "+err.Error()).Harming(b.vip.Addr))
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	maps.DeleteFunc(b.conflicts, func(_ netip.Addr, r conflict) bool { return time.Since(r.seen) > conflictReportedFor })
 	for addr, r := range b.conflicts {
-		problems = append(problems, cluster.Problem{
-			Object: cluster.KindVIP.Named(b.vip.Addr.String()), Reason: cluster.Duplicate, Effect: cluster.Drop,
-			Message: fmt.Sprintf("the host with the MAC %s also uses %s of its block: remove the address there, or give the route another", r.mac, addr),
-		})
+		problems = append(problems, cluster.AddressConflict.On(cluster.KindVIP.Named(b.vip.Addr.String()), fmt.Sprintf(
+			"the host with the MAC %s also uses %s of its block: remove the address there, or give the route another", r.mac, addr)))
 	}
 	return cluster.SortProblems(problems)
 }

@@ -112,8 +112,10 @@ func (f *Findings) Problems(node string, routes []cluster.PlannedRoute) (problem
 		if found.err != nil {
 			why = escape.Brief(found.err.Error(), 300)
 		}
-		problems = append(problems, key.problem(fmt.Sprintf("DNS server %s gave pod %s on Node %s the address %s for %s, which the VIP's holder could not confirm (%s), %s: "+
-			"give the gateways a --names-server that agrees with the pod's, or add the partner's cidr to the route; if the pod is itself a DNS server, take it out of the route",
+		problems = append(problems, key.problem(cluster.DNSServersDisagree, fmt.Sprintf(
+			"DNS server %s gave pod %s on Node %s the address %s for %s, which the VIP's holder could not confirm (%s), %s: "+
+				"give the gateways a --names-server that agrees with the pod's, or add the partner's cidr to the route; "+
+				"if the pod is itself a DNS server, take it out of the route",
 			found.from.server, found.from.pod, node, found.unconfirmed, found.name, why, result)))
 	}
 	return cluster.SortProblems(problems)
@@ -122,9 +124,9 @@ func (f *Findings) Problems(node string, routes []cluster.PlannedRoute) (problem
 // Notes report the names that pods resolve, and that have too many labels for a route's * wildcard.
 func (f *Findings) Notes(node string, routes []cluster.PlannedRoute) (notes []cluster.Problem) {
 	for key, found := range f.pruneAndCopy(&f.tooDeep, routes) {
-		note := key.problem(fmt.Sprintf("a pod on Node %s resolved %s, which is not steered, because * matches only one label: write *%s to match any number",
+		note := key.problem(cluster.NameTooDeep, fmt.Sprintf(
+			"a pod on Node %s resolved %s, which is not steered, because * matches only one label: write *%s to match any number",
 			node, found.name, key.host))
-		note.Effect = cluster.Bypass
 		notes = append(notes, note)
 	}
 	return cluster.SortProblems(notes)
@@ -141,6 +143,6 @@ func (f *Findings) pruneAndCopy(all *map[hostKey]finding, routes []cluster.Plann
 	return maps.Clone(*all)
 }
 
-func (k hostKey) problem(message string) cluster.Problem {
-	return cluster.Problem{Object: cluster.KindRoute.Named(k.route), Field: "spec.destinations[host=" + k.host + "]", Reason: cluster.NotResolved, Message: message}
+func (k hostKey) problem(kind *cluster.ProblemKind, message string) cluster.Problem {
+	return kind.OnField(cluster.KindRoute.Named(k.route), "spec.destinations[host="+k.host+"]", message)
 }

@@ -38,11 +38,13 @@ func Doctor(ctx context.Context, c Config, installation Installation, forwarder 
 	helmRelease := c.release(ctx, installation, members[0].Namespace, slices.Concat(gateways, agents))
 	// The routes that select pods on nodes without an agent are problems of the whole cluster, which no host reports.
 	r := examine(ctx, c, targets, helmRelease.routesWithoutAgent()...)
-	if down := helmRelease.noGateway(); len(down) > 0 && down[0].Severity == doctor.Error {
+	if down := helmRelease.noGateway(); len(down) > 0 && down[0].Is(cluster.NoGatewayRuns) {
 		// All gateways are known to be down. So the agents' MTU probes of the VIPs fail too, and would blame the network.
-		r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == "mtu" })
+		r.Findings = slices.DeleteFunc(r.Findings, func(f doctor.Finding) bool { return f.Check == cluster.VIPUnreachable.Check })
 	}
-	r.Findings = slices.Insert(r.Findings, 0, helmRelease.findings()...)
+	for i, p := range helmRelease.findings() {
+		r.Findings = slices.Insert(r.Findings, i, doctor.Located{Problem: p}.Finding())
+	}
 	for _, p := range targets {
 		if apierrors.IsForbidden(p.err) {
 			return r, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in the namespace of the Helm release", p.err)

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/cluster"
 )
 
 // This file reads Helm's own records of the release, to diagnose an upgrade or uninstall that has not finished, and an
@@ -72,12 +72,13 @@ func (r release) rollback() string {
 
 // unfinishedUpgrade reports a Helm release in a pending state. That is only a note, because a running helm looks the same as
 // one that was killed.
-func (r release) unfinishedUpgrade() []doctor.Finding {
+func (r release) unfinishedUpgrade() []cluster.Problem {
 	status := r.lastRevision().status
 	if !strings.HasPrefix(status, "pending-") {
 		return nil
 	}
-	return finding(doctor.Info, "the Helm release is "+status, "if helm no longer runs, unlock the release with: "+r.rollback())
+	return []cluster.Problem{cluster.ReleasePending.On(WholeInstallation, "the Helm release is "+status).
+		WithFix("if helm no longer runs, unlock the release with: " + r.rollback())}
 }
 
 // cleanupDaemonSet returns the DaemonSet that only an uninstall creates, or nil.
@@ -88,16 +89,19 @@ func (r release) cleanupDaemonSet() *metav1.ObjectMeta {
 
 // unfinishedUninstall reports a helm uninstall that has not finished, or the cleanup pods that a failed one has left. Those
 // pods occupy the ports of new agents.
-func (r release) unfinishedUninstall() []doctor.Finding {
+func (r release) unfinishedUninstall() []cluster.Problem {
 	removeHooks := fmt.Sprintf("kubectl -n %s delete job,ds,sa,role,rolebinding,clusterrole,clusterrolebinding -l '%s=%s,%s in (uninstall,cleanup)'",
 		r.namespace, instanceLabel, r.lastRevision().releaseName, componentLabel)
 	switch _, cleanupPods := r.workload("cleanup"); { // the second result is how many pods the DaemonSet should have
 	case r.lastRevision().status == uninstalling:
-		return finding(doctor.Warning, "helm uninstall has not finished"+r.whyHooksWait(),
-			"if helm no longer runs, repeat it. To keep Sallyport, or to correct a value such as the image first, run: "+removeHooks+" && "+r.rollback())
+		return []cluster.Problem{cluster.UninstallUnfinished.On(WholeInstallation,
+			"helm uninstall has not finished"+r.whyHooksWait()).
+			WithFix("if helm no longer runs, repeat it. To keep Sallyport, or to correct a value such as the image first, " +
+				"run: " + removeHooks + " && " + r.rollback())}
 	case cleanupPods > 0:
-		return finding(doctor.Warning, "the cleanup pods of an uninstall keep agents and gateways from starting",
-			"if no uninstall is running, run: kubectl -n "+r.namespace+" delete daemonset "+r.cleanupDaemonSet().Name)
+		return []cluster.Problem{cluster.UninstallUnfinished.On(WholeInstallation,
+			"the cleanup pods of an uninstall keep agents and gateways from starting").
+			WithFix("if no uninstall is running, run: kubectl -n " + r.namespace + " delete daemonset " + r.cleanupDaemonSet().Name)}
 	}
 	return nil
 }
@@ -125,7 +129,7 @@ func (r release) whyHooksWait() string {
 func (r release) whyNoPods(searched string) string {
 	var causes []string
 	for _, f := range r.causes() {
-		causes = append(causes, f.Found+": "+f.Cure)
+		causes = append(causes, f.Message)
 	}
 	agents, _ := r.workload("agent")
 	gateways, _ := r.workload("gateway")

@@ -13,7 +13,6 @@ import (
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/dnscache"
-	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -140,10 +139,8 @@ func partnersOf(gateways []Member) map[string]string {
 func (o *Overview) addRelease(r release) {
 	o.ExpectedGateways = r.expectedCount("gateway")
 	o.ExpectedAgents = r.expectedCount("agent")
-	for _, f := range slices.Backward(r.findings()) {
-		p := cluster.Problem{Object: f.Object, Reason: cluster.Misconfigured, Message: f.Found + ": " + f.Cure}
-		if f.Severity == doctor.Info {
-			p.Effect = cluster.NoEffect
+	for _, p := range slices.Backward(r.findings()) {
+		if p.Severity() == cluster.Info {
 			o.Notes = slices.Insert(o.Notes, 0, p)
 		} else {
 			o.Problems = slices.Insert(o.Problems, 0, p)
@@ -191,7 +188,7 @@ func mergeVIPs(gateways []Member) []VIP {
 			v.Note = "held by " + strings.Join(held, " and ") + " at once: a handover is in progress; if this persists, report a bug"
 		case len(held) == 0 && v.Holder != "":
 			v.Note = "the holder does not answer"
-		case v.Holder == "" && len(v.Voters) <= v.Replicas/2:
+		case v.Holder == "" && !status.IsQuorum(len(v.Voters), v.Replicas):
 			v.Note = "no quorum: too few gateways reach each other to elect a holder"
 		}
 	}

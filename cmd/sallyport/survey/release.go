@@ -11,15 +11,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/host/source/kube"
 )
 
-// InstallationCheck is the doctor.Finding.Check of findings about the Helm release itself, such as missing pods. No agent or
-// gateway can report those.
-const InstallationCheck = "installation"
-
-// WholeInstallation is the doctor.Finding.Object of those findings. They are listed first, because they cause other findings.
+// WholeInstallation is the object of the problems of the Helm release itself, such as missing pods. No agent or gateway can
+// report those.
 var WholeInstallation = cluster.Object{Name: "Sallyport"}
 
 // release is the state of a Helm release: its workloads, events and pods. Its methods diagnose why gateways or agents are
@@ -41,18 +37,13 @@ func (c Config) release(ctx context.Context, api Installation, namespace string,
 	return r
 }
 
-// finding returns one finding about the whole installation. found says what is wrong, and cure how to fix it.
-func finding(severity doctor.Severity, found, cure string) []doctor.Finding {
-	return []doctor.Finding{{Check: InstallationCheck, Severity: severity, Object: WholeInstallation, Found: found, Cure: cure}}
-}
-
 // findings returns all findings about the release. The caller must have fetched the gateways' status into r.members.
-func (r release) findings() []doctor.Finding {
+func (r release) findings() []cluster.Problem {
 	return slices.Concat(r.noGateway(), r.causes(), r.failedMount(), r.noAgent(), r.waitingNodes())
 }
 
 // causes returns the findings that can explain missing or outdated pods.
-func (r release) causes() []doctor.Finding {
+func (r release) causes() []cluster.Problem {
 	return slices.Concat(r.unfinishedUninstall(), r.missingPods("gateway"), r.missingPods("agent"), r.unfinishedUpgrade(), r.stoppedRollout(time.Now()))
 }
 
@@ -63,25 +54,28 @@ func (r release) membersOf(program string) []Member {
 
 // noGateway returns a finding if no gateway has returned its status. It is an error if the gateways are known to be down, and
 // a warning if this command's requests to them failed.
-func (r release) noGateway() []doctor.Finding {
+func (r release) noGateway() []cluster.Problem {
 	gateways := r.membersOf("gateway")
 	switch {
 	case slices.ContainsFunc(gateways, func(m Member) bool { return m.Status != nil }):
 		return nil
 	case slices.ContainsFunc(gateways, func(m Member) bool { return m.err != nil }):
-		return finding(doctor.Warning, "no gateway answers, so the state of all routes is unknown", "see each gateway's error")
+		return []cluster.Problem{cluster.NoGatewayAnswers.Advise(WholeInstallation,
+			"no gateway answers, so the state of all routes is unknown")}
 	case r.expectedCount("gateway") == 0:
-		return finding(doctor.Error, "no gateway runs, so no route works", "run helm upgrade --install to restore the gateways' StatefulSet, or correct --selector")
+		return []cluster.Problem{cluster.NoGatewayRuns.On(WholeInstallation, "no gateway runs, so no route works").
+			WithFix("run helm upgrade --install to restore the gateways' StatefulSet, or correct --selector")}
 	}
-	return finding(doctor.Error, "no gateway runs, so no route works", "correct what keeps the gateways from starting, and repeat the helm command")
+	return []cluster.Problem{cluster.NoGatewayRuns.Advise(WholeInstallation, "no gateway runs, so no route works")}
 }
 
 // noAgent returns an error finding if no agent exists or is scheduled.
-func (r release) noAgent() []doctor.Finding {
+func (r release) noAgent() []cluster.Problem {
 	if r.expectedCount("agent") > 0 {
 		return nil
 	}
-	return finding(doctor.Error, "there is no agent, so selected pods may use their node's IP", "check the Helm value agent.nodeSelector, and repeat the helm command")
+	return []cluster.Problem{cluster.NoAgentRuns.Advise(WholeInstallation,
+		"there is no agent, so selected pods may use their node's IP")}
 }
 
 // routesWithoutAgent returns a problem for each route with pods on nodes that have no agent. It returns none while the DaemonSet
@@ -129,7 +123,7 @@ func (r release) expectedCount(program string) int {
 }
 
 // missingPods returns a finding if fewer gateways or agents exist than expected, with the cause if it is known.
-func (r release) missingPods(program string) []doctor.Finding {
+func (r release) missingPods(program string) []cluster.Problem {
 	expectedCount := r.expectedCount(program)
 	missing := expectedCount - len(r.membersOf(program))
 	if missing == 0 {
@@ -137,14 +131,18 @@ func (r release) missingPods(program string) []doctor.Finding {
 	}
 	found := fmt.Sprintf("no pod exists for %d of %d %ss", missing, expectedCount, program)
 	if scale := r.scaledDown(); program == "gateway" && scale != "" {
-		return finding(doctor.Error, found+", because their StatefulSet was scaled down", "run: "+scale)
+		return []cluster.Problem{cluster.PodsPrevented.On(WholeInstallation,
+			found+", because their StatefulSet was scaled down").
+			WithFix("run: " + scale)}
 	}
 	if owner, _ := r.workload(program); owner != nil {
 		if why, cure := r.rejection(func(o corev1.ObjectReference) bool { return o.UID == owner.UID }); why != "" {
-			return finding(doctor.Error, found+", because "+why, cure+", and repeat the helm command")
+			return []cluster.Problem{cluster.PodsPrevented.On(WholeInstallation, found+", because "+why).
+				WithFix(cure + ", and repeat the helm command")}
 		}
 	}
-	return finding(doctor.Warning, found, "if that lasts, see kubectl -n "+r.namespace+" events, and repeat the helm command")
+	return []cluster.Problem{cluster.PodsMissing.On(WholeInstallation, found).
+		WithFix("if that lasts, see kubectl -n " + r.namespace + " events, and repeat the helm command")}
 }
 
 // lastWarning returns the message of the latest Warning event that has the reason and is about a matching object, or "".
@@ -160,13 +158,13 @@ func (r release) lastWarning(reason string, isObject func(corev1.ObjectReference
 
 // failedMount reports the first pod that waits for a volume. The cause is only in a FailedMount event, not in the pod's
 // status.
-func (r release) failedMount() []doctor.Finding {
+func (r release) failedMount() []cluster.Problem {
 	for _, m := range r.members {
 		if !m.unmounted {
 			continue
 		}
 		if why := r.lastWarning("FailedMount", func(o corev1.ObjectReference) bool { return o.UID == m.uid }); why != "" {
-			return finding(doctor.Warning, "pod "+m.Pod+" waits for a volume ("+why+")", "create it, or correct the value that names it, and repeat the helm command")
+			return []cluster.Problem{cluster.VolumeMissing.Advise(WholeInstallation, "pod "+m.Pod+" waits for a volume ("+why+")")}
 		}
 	}
 	return nil

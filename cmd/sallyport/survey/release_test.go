@@ -88,13 +88,17 @@ func TestFindingsOfARelease(t *testing.T) {
 			reject(r, "agent", 2, `pods "a" is forbidden: exceeded quota: team`)
 			reject(r, "agent", 1, "violates PodSecurity")
 			reject(r, "other", 3, "violates PodSecurity")
-		}, "error  Sallyport no pod exists for 2 of 3 agents, because a ResourceQuota rejects them (exceeded quota: team)"},
+		}, "error Sallyport: no pod exists for 2 of 3 agents, because a ResourceQuota rejects them (exceeded quota: team)"},
 	} {
 		r := release{namespace: "ns", members: []Member{{Program: "gateway", Status: &status.Status{VIPs: []status.VIP{{Replicas: 1}}}}, {Program: "agent"}}}
 		r.DaemonSets = []appsv1.DaemonSet{daemonSet("agent", 1)}
 		record(&r, "egress", "10", "deployed")
 		c.change(&r)
-		if got := fmt.Sprint(r.findings()); !strings.Contains(got, c.want) {
+		var lines []string
+		for _, p := range r.findings() {
+			lines = append(lines, fmt.Sprint(p.Severity(), " ", p))
+		}
+		if got := fmt.Sprint(lines); !strings.Contains(got, c.want) {
 			t.Errorf("%s: want %q in %s", c.name, c.want, got)
 		}
 	}

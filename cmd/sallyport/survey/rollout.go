@@ -9,7 +9,7 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 
-	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/cluster"
 )
 
 // This file diagnoses the gateways' StatefulSet for status and doctor: a rolling update that has stopped, and a manual
@@ -30,7 +30,7 @@ func (r release) gateways() *appsv1.StatefulSet {
 }
 
 // stoppedRollout reports a rollout that waits for one of its gateways while others still have an older revision.
-func (r release) stoppedRollout(now time.Time) []doctor.Finding {
+func (r release) stoppedRollout(now time.Time) []cluster.Problem {
 	set := r.gateways()
 	if set == nil {
 		return nil
@@ -45,7 +45,9 @@ func (r release) stoppedRollout(now time.Time) []doctor.Finding {
 		return nil
 	}
 	cure := "correct the cause that this pod reports, and repeat the helm command"
-	return finding(doctor.Warning, "the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum", cure+r.undoAdvice(set))
+	return []cluster.Problem{cluster.RolloutStopped.On(WholeInstallation,
+		"the rollout has stopped at pod "+gateways[stopped].Pod+", so a fault of another gateway can now cost the quorum").
+		WithFix(cure + r.undoAdvice(set))}
 }
 
 // The voters are the gateways that take part in the election. The StatefulSet's annotation sallyport.dev/electorate describes

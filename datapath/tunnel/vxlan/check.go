@@ -33,17 +33,11 @@ func (a *Applier) Check() []cluster.Problem {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var problems []cluster.Problem
-	// A problem's Harm tells the election which traffic it breaks, so that another gateway can take over the VIPs. report adds a
-	// problem without a Harm. reportOutage adds one that stops all IPv4 forwarding: OfFamily(false) means IPv4.
-	reporterFor := func(harm cluster.Harm) reporter {
-		return func(object cluster.Object, format string, args ...any) {
-			problems = append(problems, cluster.Problem{Object: object, Reason: cluster.Misconfigured, Effect: cluster.Drop, Message: fmt.Sprintf(format, args...), Harm: harm})
-		}
+	report := func(kind *cluster.ProblemKind, object cluster.Object, format string, args ...any) {
+		problems = append(problems, kind.On(object, fmt.Sprintf(format, args...)).HarmingFamily(false))
 	}
-	report := reporterFor(cluster.Harm{})
-	reportOutage := reporterFor(cluster.Forwarding.OfFamily(false))
 	if a.localIPv6.IsValid() {
-		a.checkIPv6(report, reporterFor(cluster.Forwarding.OfFamily(true)))
+		problems = a.checkIPv6()
 		// last is the highest of Sallyport's IPv4 routing tables. If it is 0, there is no IPv4 VIP, so skip the IPv4 checks.
 		if a.mirrors[unix.AF_INET].last == 0 {
 			return problems
@@ -51,28 +45,31 @@ func (a *Applier) Check() []cluster.Problem {
 	}
 	forwards, err := a.conn.forwarding(netconfaAll)
 	if err != nil {
-		report(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "%v", err)
+		report(cluster.TunnelUnchecked, cluster.KindSysctl.Named("net.ipv4.ip_forward"), "%v", err)
 		return problems
 	}
 	dev, err := a.conn.link(a.cfg.Device, 0)
 	// The kernel uses the forwarding setting of the input interface. If ip_forward is 0 but the tunnel device has forwarding on,
 	// the tunnel still works, so this is no outage.
 	if !forwards && err == nil && dev.forwarding != 0 {
-		report(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so only interfaces with a setting of their own forward for this host's pods: set it to 1")
+		report(cluster.ForwardingPartlyOff, cluster.KindSysctl.Named("net.ipv4.ip_forward"),
+			"is 0, so only interfaces with a setting of their own forward for this host's pods: set it to 1")
 		forwards = true
 	}
 	if !forwards {
-		reportOutage(cluster.KindSysctl.Named("net.ipv4.ip_forward"), "is 0, so this host forwards nothing for its pods: set it to 1")
+		report(cluster.ForwardingOff, cluster.KindSysctl.Named("net.ipv4.ip_forward"),
+			"is 0, so this host forwards nothing for its pods: set it to 1")
 	}
 	if errors.Is(err, unix.ENODEV) {
 		return problems
 	}
 	if err != nil {
-		report(cluster.KindInterface.Named(a.cfg.Device), "cannot be read: %v", err)
+		report(cluster.TunnelUnchecked, cluster.KindInterface.Named(a.cfg.Device), "cannot be read: %v", err)
 		return problems
 	}
 	if forwards && dev.forwarding == 0 {
-		reportOutage(cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"), "is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
+		report(cluster.ForwardingOff, cluster.KindSysctl.Named("net.ipv4.conf."+dev.name+".forwarding"),
+			"is 0, so packets from the tunnel are not forwarded: set it, and net.ipv4.conf.default.forwarding, to 1")
 	}
 	local := recordedLocalAddr(dev) // this host's tunnel endpoint
 	if !local.IsValid() {
@@ -80,30 +77,33 @@ func (a *Applier) Check() []cluster.Problem {
 	}
 	underlay, err := a.recentUnderlay(local)
 	if err != nil {
-		report(cluster.KindInterface.Named(dev.name), "%v", err)
+		report(cluster.TunnelUnchecked, cluster.KindInterface.Named(dev.name), "%v", err)
 		return problems
 	}
 	if forwards && underlay.forwarding == 0 {
-		reportOutage(cluster.KindSysctl.Named("net.ipv4.conf."+underlay.name+".forwarding"), "is 0, so packets that arrive on this interface are not forwarded: set it to 1")
+		report(cluster.ForwardingOff, cluster.KindSysctl.Named("net.ipv4.conf."+underlay.name+".forwarding"),
+			"is 0, so packets that arrive on this interface are not forwarded: set it to 1")
 	}
 	if dev.mtu+tunnel.Overhead < minMTU {
-		report(cluster.KindInterface.Named(underlay.name), "leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, minMTU)
+		report(cluster.UnderlayMTUSmall, cluster.KindInterface.Named(underlay.name),
+			"leaves packets inside the tunnel an MTU of %d: raise its MTU to %d or more", dev.mtu, minMTU)
 	}
 	return problems
 }
 
-// reporter adds a problem to the result of Check.
-type reporter func(object cluster.Object, format string, args ...any)
-
-// checkIPv6 is the IPv6 part of Check. IPv6 has no rp_filter, and forwarding is not switched per interface. reportOutage is for
-// the problems that stop all forwarding, and report for the others.
-func (a *Applier) checkIPv6(report, reportOutage reporter) {
+// checkIPv6 is the IPv6 part of Check. IPv6 has no rp_filter, and forwarding is not switched per interface.
+func (a *Applier) checkIPv6() (problems []cluster.Problem) {
+	report := func(kind *cluster.ProblemKind, object cluster.Object, format string, args ...any) {
+		problems = append(problems, kind.On(object, fmt.Sprintf(format, args...)).HarmingFamily(true))
+	}
 	forwarding := cluster.KindSysctl.Named("net.ipv6.conf.all.forwarding")
 	switch forwards, err := a.conn.netconf(unix.AF_INET6, netconfaAll, netconfaForwarding); {
 	case err != nil:
-		report(forwarding, "%v", err)
+		report(cluster.TunnelUnchecked, forwarding, "%v", err)
 	case forwards == 0:
-		reportOutage(forwarding, "is 0, so this host forwards no IPv6 for its pods: set it to 1, and accept_ra to 2 on the interface where a router advertises the default route")
+		report(cluster.ForwardingOff, forwarding,
+			"is 0, so this host forwards no IPv6 for its pods: set it to 1, "+
+				"and accept_ra to 2 on the interface where a router advertises the default route")
 	}
 	underlay, err := a.recentUnderlay(a.localIPv6)
 	outerMTU := underlay.familyMTU(true)
@@ -113,10 +113,12 @@ func (a *Applier) checkIPv6(report, reportOutage reporter) {
 	}
 	switch innerMTU := outerMTU - tunnel.OverheadIPv6; {
 	case err != nil:
-		report(cluster.KindInterface.Named(a.cfg.Device), "%v", err)
+		report(cluster.TunnelUnchecked, cluster.KindInterface.Named(a.cfg.Device), "%v", err)
 	case innerMTU < minMTU:
-		reportOutage(cluster.KindInterface.Named(underlay.name), "leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", innerMTU, minMTU+tunnel.OverheadIPv6)
+		report(cluster.UnderlayMTUStopsIPv6, cluster.KindInterface.Named(underlay.name),
+			"leaves IPv6 packets inside the tunnel an MTU of %d: raise its MTU to %d or more", innerMTU, minMTU+tunnel.OverheadIPv6)
 	}
+	return problems
 }
 
 // forwarding reads net.ipv4.conf.*.forwarding of an interface or of "all", which

@@ -18,8 +18,8 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var problems []cluster.Problem
-	report := func(object cluster.Object, flag, format string, args ...any) {
-		problems = append(problems, cluster.Problem{Object: object, Field: flag, Reason: cluster.Misconfigured, Message: fmt.Sprintf(format, args...)})
+	report := func(kind *cluster.ProblemKind, object cluster.Object, flag, format string, args ...any) {
+		problems = append(problems, kind.OnField(object, flag, fmt.Sprintf(format, args...)))
 	}
 	links, err := a.conn.links()
 	if err != nil {
@@ -27,7 +27,9 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	}
 	for _, l := range links {
 		if l.kind == "vxlan" && !isTunnelDevice(l) && l.vxlan.port == a.cfg.Port {
-			report(cluster.KindInterface.Named(l.name), "--tunnel-port", "is a VXLAN device of other software on Sallyport's UDP port %d: give one of the two another port, the same on all nodes", a.cfg.Port)
+			report(cluster.TunnelPortClash, cluster.KindInterface.Named(l.name), "--tunnel-port",
+				"is a VXLAN device of other software on Sallyport's UDP port %d: give one of the two another port, "+
+					"the same on all nodes", a.cfg.Port)
 		}
 	}
 	// This map has the address families in use, each with the words for its tables in a message.
@@ -63,15 +65,21 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		r.Src = netip.Prefix{} // leave the source out of the problem's name, as earlier releases do
 		object := cluster.Object{Name: ruleString(r.Rule)}
 		if firstTable <= r.Table && r.Table <= lastTable {
-			report(object, "--table-base", "belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables", firstTable, lastTable)
+			report(cluster.RoutingTableClash, object, "--table-base",
+				"belongs to other software and points to one of Sallyport's routing tables, %d to %d: choose other tables",
+				firstTable, lastTable)
 		}
 		if slices.Contains(priorities, r.Priority) {
-			report(object, "--rule-priority", "belongs to other software and has the priority of Sallyport's ip rules, so their order is undefined: choose another priority")
+			report(cluster.RulePriorityClash, object, "--rule-priority",
+				"belongs to other software and has the priority of Sallyport's ip rules, so their order is undefined: "+
+					"choose another priority")
 		}
 		// A rule conflicts if its mask covers any of our bits. The exception is a rule for one exact mark (a mask of all 32 bits)
 		// in which our bits are zero, because that leaves our packets alone.
 		if r.Mask&ourBits != 0 && (r.Mask != 1<<32-1 || r.Value&ourBits != 0) {
-			report(object, "--mark-mask", "belongs to other software and matches fwmark bits %#x, of which Sallyport uses %#x: choose other bits", r.Mask, r.Mask&ourBits)
+			report(cluster.FwmarkClash, object, "--mark-mask",
+				"belongs to other software and matches fwmark bits %#x, of which Sallyport uses %#x: choose other bits", r.Mask,
+				r.Mask&ourBits)
 		}
 	}
 	for _, family := range slices.Sorted(maps.Keys(tableNoun)) {
@@ -87,7 +95,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 			}
 		}
 		for _, table := range slices.Sorted(maps.Keys(foreignRoutes)) {
-			report(cluster.Object{Name: fmt.Sprintf("%s %d", tableNoun[family], table)}, "--table-base",
+			report(cluster.RoutingTableClash, cluster.Object{Name: fmt.Sprintf("%s %d", tableNoun[family], table)}, "--table-base",
 				"has %d routes of other software, and is one of Sallyport's routing tables, %d to %d: choose other tables", foreignRoutes[table], firstTable, lastTable)
 		}
 	}

@@ -23,29 +23,24 @@ func (m *Mover) describe() *status.Cloud {
 	if r.Verb != "" { // the verb, check or move, of a run that has failed
 		c.Error = fmt.Sprintf("%s: %s", r.Verb, r.Error)
 	}
-	add := func(reason cluster.Reason, format string, args ...any) {
-		p := cluster.Problem{Object: cluster.KindVIP.Named(m.vip.Addr.String()), Reason: reason, Message: fmt.Sprintf(format, args...)}
-		if reason == cluster.MoverFails {
-			// Give this gateway the fault cluster.Mover for this VIP, which counts against it in the election.
-			p.Harm = cluster.Mover.Of(m.vip.Addr)
-		}
-		if reason == cluster.NotDelivered {
-			p.Effect = cluster.Drop
-		}
-		c.Problems = append(c.Problems, p)
+	add := func(kind *cluster.ProblemKind, format string, args ...any) {
+		p := kind.On(cluster.KindVIP.Named(m.vip.Addr.String()), fmt.Sprintf(format, args...))
+		c.Problems = append(c.Problems, p.Harming(m.vip.Addr))
 	}
 	if r.WaitedForCloud > 0 {
-		add(cluster.NotDelivered, "node %s holds it, and has waited %v for the cloud to deliver it there: %s", m.cfg.Node, r.WaitedForCloud.Round(time.Second), whyUndelivered(r, c.Error))
+		add(cluster.CloudNotDelivering, "node %s holds it, and has waited %v for the cloud to deliver it there: %s", m.cfg.Node,
+			r.WaitedForCloud.Round(time.Second), whyUndelivered(r, c.Error))
 	}
 	switch {
 	case !r.Failing: // no run has failed, or only one, which is normal
 	case !m.delivery.Eligible():
-		add(cluster.MoverFails, "node %s is not eligible to hold it until the mover's check passes: %s", m.cfg.Node, r.Error)
+		add(cluster.MoverFailing, "node %s is not eligible to hold it until the mover's check passes: %s", m.cfg.Node, r.Error)
 	default:
-		add(cluster.MoverFails, "node %s cannot have the cloud move it: %s", m.cfg.Node, c.Error)
+		add(cluster.MoverFailing, "node %s cannot have the cloud move it: %s", m.cfg.Node, c.Error)
 	}
 	if r.TimesFoundElsewhere > 0 { // other software has assigned the address elsewhere, several times lately
-		add(cluster.Contested, "node %s had to move it back %d times in %.0f minutes: stop the other program or Sallyport installation that assigns this address in the cloud",
+		add(cluster.CloudAddressContested, "node %s had to move it back %d times in %.0f minutes: "+
+			"stop the other program or Sallyport installation that assigns this address in the cloud",
 			m.cfg.Node, r.TimesFoundElsewhere, m.times.ReportFor.Minutes())
 	}
 	return c

@@ -138,12 +138,12 @@ func (s *Store) Problems() (problems []cluster.Problem) {
 	defer s.mu.Unlock()
 	for _, vip := range slices.SortedFunc(maps.Keys(s.silent), netip.Addr.Compare) {
 		if record := s.silent[vip]; s.hosts[vip] != nil && time.Since(record.since) > silenceGrace {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindVIP.Named(vip.String()), Field: "--names-port", Reason: cluster.Unreadable,
-				Message: fmt.Sprintf("its holder has not sent this node the addresses of FQDN destinations since %s, so the last addresses stay in effect: %s; "+
-					"allow TCP to that port of the VIP",
-					record.since.Format(time.TimeOnly), record.why),
-			})
+			problems = append(problems, cluster.NamesNotReceived.OnField(cluster.KindVIP.Named(vip.String()),
+				"--names-port", fmt.Sprintf(
+					"its holder has not sent this node the addresses of FQDN destinations since %s, so the last addresses stay in effect: "+
+						"%s; "+
+						"allow TCP to that port of the VIP",
+					record.since.Format(time.TimeOnly), record.why)))
 		}
 	}
 	return problems

@@ -147,7 +147,8 @@ func TestFollowersHaveWhatTheHolderHas(t *testing.T) {
 	at := netip.MustParseAddrPort(free.Addr().String())
 	free.Close()
 	heard := make(chan netip.Addr, 100)
-	serving := holderapi.Server{AppliedCache: holder.AppliedCache, OnProblems: func(_, agent netip.Addr, _ holderapi.ProblemReport) { heard <- agent }, Log: slog.New(slog.DiscardHandler),
+	serving := holderapi.Server{AppliedCache: holder.AppliedCache, OnPoll: func(_, agent netip.Addr) { heard <- agent },
+		Log: slog.New(slog.DiscardHandler),
 		Confirm: func(ctx context.Context, vip netip.Addr, claim dnscache.Claim) (dnscache.Name, error) {
 			return holder.LookUp(ctx, vip, claim, resolver)
 		}}

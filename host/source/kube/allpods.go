@@ -59,7 +59,8 @@ func (a *allPods) pack(obj any) packedPod {
 	if len(errs) > 0 {
 		p := packedPod{key: podstore.Key(pod.Namespace, pod.Name)}
 		for _, err := range errs {
-			p.problems = append(p.problems, cluster.Problem{Object: cluster.KindPod.Named(p.key), Field: err.Field, Reason: cluster.Invalid, Message: objects.Detail(err)})
+			p.problems = append(p.problems, cluster.ObjectInvalid.OnField(cluster.KindPod.Named(p.key), err.Field,
+				objects.Detail(err)))
 		}
 		return p
 	}

@@ -131,10 +131,9 @@ func (c *callbackServices) values(need bool) ([]cluster.Service, []cluster.Probl
 // unservedProblems returns a Problem for each Service of Sallyport's loadBalancerClass. It is used when no route has callbacks.
 func unservedProblems(services []objects.CallbackService) (problems []cluster.Problem) {
 	for _, s := range services {
-		problems = append(problems, cluster.Problem{
-			Object: cluster.KindService.Named(s.Namespace + "/" + s.Name), Field: "spec.loadBalancerClass", Reason: cluster.NotAllowed,
-			Message: "no EgressRoute has callbacks: add spec.callbacks to the route whose VIP the Service should use",
-		})
+		problems = append(problems, cluster.ServiceWithoutRoute.OnField(cluster.KindService.Named(s.Namespace+"/"+s.Name),
+			"spec.loadBalancerClass",
+			"no EgressRoute has callbacks: add spec.callbacks to the route whose VIP the Service should use"))
 	}
 	return problems
 }

@@ -29,16 +29,15 @@ func (c *Client) TokenProblems(gateway string) []cluster.Problem {
 	if expires.IsZero() || time.Until(expires) > expires.Sub(issued)/10 {
 		return nil
 	}
-	p := cluster.Problem{Object: cluster.KindGateway.Named(gateway), Field: "--kubeconfig", Reason: cluster.Misconfigured}
 	at := expires.UTC().Format(time.RFC3339)
-	p.Message = "the token expires at " + at + ": " + fix
+	kind := cluster.TokenExpires
+	message := "the token expires at " + at + ": " + fix
 	if time.Now().After(expires) {
-		// An expired token is a fault that affects all VIPs on this gateway, so a holder hands them over.
-		p.Reason = cluster.Unreadable
-		p.Harm = cluster.Credentials.OfAll()
-		p.Message = "the token expired at " + at + ": " + fix + "; known pods keep their routes, but the gateway learns of no new pod or route"
+		kind = cluster.TokenExpired
+		message = "the token expired at " + at + ": " + fix + "; known pods keep their routes, " +
+			"but the gateway learns of no new pod or route"
 	}
-	return []cluster.Problem{p}
+	return []cluster.Problem{kind.OnField(cluster.KindGateway.Named(gateway), "--kubeconfig", message)}
 }
 
 // tokenLifetime returns the iat and exp claims of a JSON Web Token (RFC 7519). It returns zero times for a token without them.

@@ -86,10 +86,9 @@ func (s *Source) nodeValues() ([]cluster.Node, []cluster.Problem, bool) {
 	case !read: // the watch of all Nodes has not begun, or has not listed them yet
 		return s.few.values()
 	case *s.few.fault.Load() != "": // all Nodes have been read, so switchToAll has set fault
-		problems = append(slices.Clip(problems), cluster.Problem{
-			Object: cluster.KindNode.Named(s.node), Field: "--gateway-nodes", Reason: cluster.Misconfigured,
-			Message: "the agent watches all Nodes, because " + *s.few.fault.Load() + ", and restart the agent",
-		})
+		problems = append(slices.Clip(problems), cluster.GatewayNodesIgnored.OnField(cluster.KindNode.Named(s.node),
+			"--gateway-nodes",
+			"the agent watches all Nodes, because "+*s.few.fault.Load()+", and restart the agent"))
 	}
 	return nodes, problems, read
 }

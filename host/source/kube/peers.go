@@ -119,10 +119,9 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 		addrsNow = cluster.SortedAddrs(addrsNow)
 		if len(addrsNow) == 0 {
 			// An empty list cannot be right: this gateway's own pod belongs in it.
-			p.client.watchErrors.add(noPeers, cluster.Problem{ // noPeers is the key under which the problem is kept
-				Object: cluster.Object{Name: "--join " + Join + p.namespace + "/" + p.selector}, Field: "--join", Reason: cluster.Misconfigured,
-				Message: "no scheduled pod in this namespace has these labels: correct the selector, or check the gateway pods; the last known addresses stay in use",
-			})
+			p.client.watchErrors.add(noPeers, cluster.NoGatewayPods.OnField(cluster.Object{Name: "--join " + Join + p.namespace + "/" + p.selector}, "--join",
+				"no scheduled pod in this namespace has these labels: correct the selector, or check the gateway pods; "+
+					"the last known addresses stay in use"))
 			continue
 		}
 		p.client.watchErrors.clear(noPeers)

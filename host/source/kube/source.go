@@ -213,10 +213,9 @@ func (s *Source) view() (cluster.Snapshot, bool) {
 	if len(nodes) == 0 && len(nodeProblems) == 0 {
 		// This program runs on a node, so there must be one. The API server's store was emptied, or it is another cluster's.
 		// Trusting it would let every pod's traffic bypass the VIPs.
-		s.client.watchErrors.add(noNodes, cluster.Problem{
-			Object: cluster.Object{Name: "API server " + s.client.watchErrors.server}, Reason: cluster.Unreadable,
-			Message: "it lists no nodes, so its data is ignored: check that this is the right cluster, and whether etcd is being restored; the last good state stays in effect",
-		})
+		s.client.watchErrors.add(noNodes, cluster.APIServerEmpty.On(cluster.Object{Name: "API server " + s.client.watchErrors.server},
+			"it lists no nodes, so its data is ignored: check that this is the right cluster, and whether etcd is being restored; "+
+				"the last good state stays in effect"))
 		return cluster.Snapshot{}, false
 	}
 	s.client.watchErrors.clear(noNodes)

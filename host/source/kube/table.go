@@ -207,9 +207,9 @@ func (t *table[T]) values() ([]T, []cluster.Problem, bool) {
 			if r.valid {
 				message += objects.StillInEffectWarning(&r.value)
 			}
-			problems = append(problems, cluster.Problem{
-				Object: cluster.Object{Kind: cluster.Kind(t.kind), Name: r.key.String()}, Field: err.Field, Reason: cluster.Invalid, Message: message,
-			})
+			problems = append(problems, cluster.ObjectInvalid.OnField(cluster.Object{Kind: cluster.Kind(t.kind),
+				Name: r.key.String()}, err.Field,
+				message))
 		}
 	}
 	t.listed = values

@@ -93,10 +93,8 @@ func (t *StartupTaint) Problems() []cluster.Problem {
 	if err == nil {
 		return nil
 	}
-	return []cluster.Problem{{
-		Object: cluster.KindNode.Named(t.node), Field: "spec.taints", Reason: cluster.Misconfigured,
-		Message: fmt.Sprintf("%v: a new or rebooted node gets no pods until its agent can patch the Node", err),
-	}}
+	return []cluster.Problem{cluster.NodeNotPatched.OnField(cluster.KindNode.Named(t.node), "spec.taints", fmt.Sprintf(
+		"%v: a new or rebooted node gets no pods until its agent can patch the Node", err))}
 }
 
 func (t *StartupTaint) releaseNode(ctx context.Context) error {

@@ -52,10 +52,7 @@ func newWatchErrors(server string, log *slog.Logger) *watchErrors {
 func (t *watchErrors) addError(watchKey, resource string, err error) {
 	t.noteFailure(watchKey, err)
 	object, message := t.explain(resource, err)
-	t.add(watchKey, cluster.Problem{
-		Object: cluster.Object{Name: object}, Reason: cluster.Unreadable,
-		Message: message + "; the last good state stays in effect",
-	})
+	t.add(watchKey, cluster.APIServerFails.On(cluster.Object{Name: object}, message+"; the last good state stays in effect"))
 }
 
 // faultOf returns the fault of this gateway that a watch's error shows. A missing CRD is no such fault, and neither is a permission

@@ -52,10 +52,8 @@ func (p *parser) maySkip(d *document) bool {
 func (p *parser) noteTemplate(d *document) {
 	if !p.template {
 		p.template = true
-		p.problems = append(p.problems, cluster.Problem{
-			Object: cluster.Object{Name: p.path}, File: p.path, Line: d.line, Reason: cluster.Unreadable, Note: true,
-			Message: "not checked, because {{ or ${ makes it a template: render it, and check the result",
-		})
+		p.problems = append(p.problems, cluster.TemplateNotChecked.On(cluster.Object{Name: p.path},
+			"not checked, because {{ or ${ makes it a template: render it, and check the result").In(p.path, d.line).AsNote(true))
 	}
 }
 

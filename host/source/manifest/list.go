@@ -88,10 +88,9 @@ func isWithin(path, dir string) bool {
 
 // deadLink returns the Problem of a link that may have led to a directory of manifests.
 func deadLink(path string, err error) cluster.Problem {
-	return cluster.Problem{
-		Object: cluster.Object{Name: path}, File: path, Reason: cluster.Unreadable,
-		Message: fmt.Sprintf("the link cannot be followed (%v): restore its target, or delete it; its last valid content stays in effect", err),
-	}
+	return cluster.DirectoryUnreadable.On(cluster.Object{Name: path}, fmt.Sprintf(
+		"the link cannot be followed (%v): restore its target, or delete it; its last valid content stays in effect",
+		err)).In(path, 0)
 }
 
 // list returns the manifests of a directory and its subdirectories, and the Problems of its dead links.

@@ -56,7 +56,8 @@ func (p *parser) read(text []byte) {
 	p.blank = len(bytes.TrimSpace(text)) == 0
 	if bytes.IndexByte(text, 0) >= 0 {
 		if !p.maySkip(&document{text: bytes.ReplaceAll(text, []byte{0}, nil), line: 1}) {
-			p.refuse(&document{line: 1}, "", key{}, "", cluster.Unreadable, "the text has NUL bytes, as in UTF-16 without a byte order mark: save it as UTF-8")
+			p.refuse(&document{line: 1}, "", key{}, "", cluster.FileUnreadable,
+				"the text has NUL bytes, as in UTF-16 without a byte order mark: save it as UTF-8")
 		}
 		return
 	}
@@ -91,7 +92,7 @@ func (p *parser) toJSON(d *document) (raw []byte, ok bool) {
 		invalid = "more text follows this object: put a line with --- between two objects"
 	}
 	if !p.maySkip(d) {
-		p.refuse(d, "", key{}, "", cluster.Invalid, invalid)
+		p.refuse(d, "", key{}, "", cluster.ObjectInvalid, invalid)
 	}
 	return nil, false
 }
@@ -101,7 +102,8 @@ func (p *parser) json(text []byte) {
 	whole := &document{text: text, line: 1}
 	if line := notUTF8(text); line > 0 { // the decoder would silently substitute U+FFFD
 		if !p.maySkip(whole) {
-			p.refuse(&document{line: line}, "", key{}, "", cluster.Unreadable, "this line has a character that is not UTF-8, so gateways and agents ignore the file: save it as UTF-8")
+			p.refuse(&document{line: line}, "", key{}, "", cluster.FileUnreadable,
+				"this line has a character that is not UTF-8, so gateways and agents ignore the file: save it as UTF-8")
 		}
 		return
 	}
@@ -124,10 +126,8 @@ func (p *parser) json(text []byte) {
 				line = 1 + bytes.Count(text[:min(int(syntax.Offset), len(text))], []byte("\n"))
 			}
 			p.refused = append(p.refused, key{})
-			p.problems = append(p.problems, cluster.Problem{
-				Object: cluster.Object{Name: p.path}, File: p.path, Line: line, Reason: cluster.Unreadable,
-				Message: fmt.Sprintf("not JSON (%v): correct it; its last valid content stays in effect", err),
-			})
+			p.problems = append(p.problems, cluster.FileUnreadable.On(cluster.Object{Name: p.path}, fmt.Sprintf(
+				"not JSON (%v): correct it; its last valid content stays in effect", err)).In(p.path, line))
 			return
 		}
 		p.document(&document{text: text[start:decoder.InputOffset()], line: line, isJSON: true})

@@ -126,18 +126,13 @@ func (s *Source) markUnreadable(err error) {
 	}
 	if !s.ready {
 		// There is no Snapshot yet that could carry the Problem.
-		s.unreadableAtStart.Store(&cluster.Problem{
-			Object: cluster.Object{Name: s.dir}, File: s.dir, Reason: cluster.Unreadable,
-			Message: fmt.Sprintf("the directory cannot be read (%v): create it, or correct --source", err),
-			Harm:    cluster.StaleView.OfAll(),
-		})
+		s.unreadableAtStart.Store(new(cluster.DirectoryUnreadable.On(cluster.Object{Name: s.dir}, fmt.Sprintf(
+			"the directory cannot be read (%v): create it, or correct --source", err)).In(s.dir, 0)))
 	}
 	s.log.Error("the directory cannot be read, its last valid content stays in effect", "dir", s.dir, "files", len(s.files), "error", err)
-	top.problem = cluster.Problem{
-		Object: cluster.Object{Name: s.dir}, File: s.dir, Reason: cluster.Unreadable,
-		Message: fmt.Sprintf("the directory cannot be read (%v): restore it; its last valid content (%d files) stays in effect", err, len(s.files)),
-		Harm:    cluster.StaleView.OfAll(),
-	}
+	top.problem = cluster.DirectoryUnreadable.On(cluster.Object{Name: s.dir}, fmt.Sprintf(
+		"the directory cannot be read (%v): restore it; its last valid content (%d files) stays in effect", err,
+		len(s.files))).In(s.dir, 0)
 	s.changed = true
 }
 
@@ -215,19 +210,13 @@ func (s *Source) folder(dir string) *folder {
 func (s *Source) setFolderError(dir string, f *folder, err error) {
 	var p cluster.Problem
 	if err != nil {
-		p = cluster.Problem{
-			Object: cluster.Object{Name: dir}, File: dir, Reason: cluster.Unreadable,
-			Message: fmt.Sprintf("%v: make the directory readable; its last valid content stays in effect", err),
-		}
+		p = cluster.DirectoryUnreadable.On(cluster.Object{Name: dir},
+			fmt.Sprintf("%v: make the directory readable; its last valid content stays in effect", err)).In(dir, 0)
 	}
 	s.setProblem(f, p)
 }
 
 func (s *Source) setProblem(f *folder, p cluster.Problem) {
-	// The directory's last content gets out of date. A process that has never read it lacks even that, and must not seem current.
-	if p != (cluster.Problem{}) {
-		p.Harm = cluster.StaleView.OfAll()
-	}
 	if p != f.problem {
 		f.problem, s.changed = p, true
 	}

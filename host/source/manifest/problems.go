@@ -22,16 +22,14 @@ func (p *parser) unreadable(d *document, err error) {
 	if line == 0 {
 		line, cause = locateYAMLError(d.text, err)
 	}
-	p.problems = append(p.problems, cluster.Problem{
-		Object: cluster.Object{Name: p.path}, File: p.path, Line: d.line + line - 1, Reason: cluster.Unreadable,
-		Message: cause + "; its last valid content stays in effect",
-	})
+	p.problems = append(p.problems, cluster.FileUnreadable.On(cluster.Object{Name: p.path},
+		cause+"; its last valid content stays in effect").In(p.path, d.line+line-1))
 }
 
 // refuse records that the object k cannot be used, and adds a Problem that says why.
-func (p *parser) refuse(d *document, path string, k key, field string, reason cluster.Reason, message string) {
+func (p *parser) refuse(d *document, path string, k key, field string, kind *cluster.ProblemKind, message string) {
 	p.addRefused(k)
-	p.problem(d, path, k, cluster.Problem{Field: field, Reason: reason, Message: message})
+	p.problem(d, path, k, field, kind, message)
 }
 
 // addRefused records that the object k is in the file but cannot be used. It skips a key that equals the previous one, because
@@ -43,12 +41,10 @@ func (p *parser) addRefused(k key) {
 }
 
 // problem adds the Problem with its object, file and line.
-func (p *parser) problem(d *document, path string, k key, found cluster.Problem) {
+func (p *parser) problem(d *document, path string, k key, field string, kind *cluster.ProblemKind, message string) {
 	if p.countProblem(k.kind) {
 		return
 	}
-	field := found.Field
-	message := found.Message
 	about := cluster.Object{Name: p.path}
 	if k.name != "" && k.kind != "" {
 		about = k.clusterObject()
@@ -66,9 +62,7 @@ func (p *parser) problem(d *document, path string, k key, found cluster.Problem)
 	if cause != "" {
 		message = cause + " (" + message + ")"
 	}
-	p.problems = append(p.problems, cluster.Problem{
-		Object: about, File: p.path, Line: line, Field: field, Reason: found.Reason, Message: message,
-	})
+	p.problems = append(p.problems, kind.OnField(about, field, message).In(p.path, line))
 }
 
 // countProblem counts a problem of an object of the kind, and reports whether it is beyond MostProblems and must be
@@ -85,10 +79,8 @@ func (p *parser) countProblem(kind string) bool {
 func (p *parser) reportOmitted() {
 	for kind, problems := range p.problemCount {
 		if omitted := problems - MostProblems; omitted > 0 {
-			p.problems = append(p.problems, cluster.Problem{
-				Object: cluster.Object{Name: p.path}, File: p.path, Reason: cluster.Invalid,
-				Message: fmt.Sprintf("%d more problems of %ss are not shown: fix the listed ones first", omitted, kind),
-			})
+			p.problems = append(p.problems, cluster.ObjectInvalid.On(cluster.Object{Name: p.path}, fmt.Sprintf(
+				"%d more problems of %ss are not shown: fix the listed ones first", omitted, kind)).In(p.path, 0))
 		}
 	}
 }

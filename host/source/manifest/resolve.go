@@ -9,9 +9,6 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Resolved is the reason of a note that lists a hostname's addresses.
-const Resolved cluster.Reason = "Resolved"
-
 // resolveAll resolves the routes' hostnames on this machine and stores the addresses in the Snapshot. A name that does not
 // resolve here may resolve in the cluster, so a failure is only a note.
 func resolveAll(snap *cluster.Snapshot, resolve func(name string) ([]netip.Addr, error)) (notes []cluster.Problem) {
@@ -46,7 +43,9 @@ func resolveAll(snap *cluster.Snapshot, resolve func(name string) ([]netip.Addr,
 			if a.err != nil {
 				says = fmt.Sprintf("does not resolve on this host: %s", a.err)
 			}
-			notes = append(notes, cluster.Problem{Object: cluster.KindRoute.Named(r.Name), Field: fmt.Sprintf("spec.destinations[%d].host", i), Reason: Resolved, Message: says})
+			notes = append(notes, cluster.HostnameResolved.OnField(cluster.KindRoute.Named(r.Name),
+				fmt.Sprintf("spec.destinations[%d].host", i),
+				says))
 		}
 	}
 	return notes

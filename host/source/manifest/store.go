@@ -52,10 +52,9 @@ func (s *store) put(path string, c contents) {
 	before := f.contents
 	if c.blank && len(before.objects) > 0 {
 		c.refused = []key{{}}
-		c.problems = append(c.problems, cluster.Problem{
-			Object: cluster.Object{Name: path}, File: path, Reason: cluster.Unreadable,
-			Message: "the file is empty, and may be in the middle of a write: its last valid content stays in effect; delete the file to remove its objects",
-		})
+		c.problems = append(c.problems, cluster.FileUnreadable.On(cluster.Object{Name: path},
+			"the file is empty, and may be in the middle of a write: its last valid content stays in effect; "+
+				"delete the file to remove its objects").In(path, 0))
 	}
 	if len(c.refused) > 0 {
 		earlier := stillInEffect(before.objects, c)
@@ -98,9 +97,9 @@ func (s *store) unreadable(path string, err error) {
 	if f := s.files[path]; f != nil && len(f.objects) > 0 {
 		message += fmt.Sprintf("; its last valid content (%d objects) stays in effect", len(f.objects))
 	}
-	s.put(path, contents{refused: []key{{}}, objects: nil, problems: []cluster.Problem{{
-		Object: cluster.Object{Name: path}, File: path, Reason: cluster.Unreadable, Message: message,
-	}}})
+	s.put(path, contents{refused: []key{{}}, objects: nil,
+		problems: []cluster.Problem{cluster.FileUnreadable.On(cluster.Object{Name: path},
+			message).In(path, 0)}})
 }
 
 // stillInEffect returns the objects of a file's earlier version that must stay. An object stays if the new contents c lack it,
@@ -205,11 +204,9 @@ func (s *store) snapshot() cluster.Snapshot {
 					locations[o.key] = location{f.path, o.line, o.path}
 				}
 				if taken {
-					snap.Problems = append(snap.Problems, cluster.Problem{
-						Object: o.clusterObject(), File: f.path, Line: o.line, Reason: cluster.Duplicate,
-						Message: fmt.Sprintf("is also in %s, which is used: remove one of the two, or give it a name of its own", describeLocation(first)),
-						Note:    inOtherCluster, // a duplicate in another cluster does not fail `sallyport check`
-					})
+					snap.Problems = append(snap.Problems, cluster.ObjectDuplicated.On(o.clusterObject(), fmt.Sprintf(
+						"is also in %s, which is used: remove one of the two, or give it a name of its own",
+						describeLocation(first))).In(f.path, o.line).AsNote(inOtherCluster))
 					snap.Invalid = append(snap.Invalid, blockedBy(o)...)
 					continue
 				}

@@ -124,16 +124,14 @@ func slicesOf(callbackService []CallbackService, endpoints []Endpoints) [][]Endp
 func Services(callbackService []CallbackService, endpoints []Endpoints) (services []cluster.Service, problems []cluster.Problem) {
 	for i, ownSlices := range slicesOf(callbackService, endpoints) {
 		c := callbackService[i]
-		report := func(field string, reason cluster.Reason, message string) {
-			problems = append(problems, cluster.Problem{
-				Object: cluster.KindService.Named(c.Namespace + "/" + c.Name), Field: field, Reason: reason, Message: message,
-			})
+		report := func(field string, kind *cluster.ProblemKind, message string) {
+			problems = append(problems, kind.OnField(cluster.KindService.Named(c.Namespace+"/"+c.Name), field, message))
 		}
 		truncated := func(field, format string, args ...any) {
-			report(field, cluster.Misconfigured, fmt.Sprintf(format, args...))
+			report(field, cluster.ServiceTooLarge, fmt.Sprintf(format, args...))
 		}
 		for _, err := range c.Ignored {
-			report(err.Field, cluster.Invalid, Detail(err))
+			report(err.Field, cluster.ObjectInvalid, Detail(err))
 		}
 		if len(ownSlices) > MostSlices {
 			truncated("spec", "has %d EndpointSlices, and only the first %d by name are used: put more endpoints into each", len(ownSlices), MostSlices)
@@ -204,9 +202,9 @@ func appendFamily(to []netip.AddrPort, sorted []netip.Addr, v6 bool, port uint16
 // of a controller are valid, but lag behind a changed Service for a moment, which would be reported as a mistake.
 func SliceProblems(callbackService []CallbackService, endpoints []Endpoints) (problems []cluster.Problem) {
 	report := func(e Endpoints, field, message string) {
-		problems = append(problems, cluster.Problem{
-			Object: cluster.Object{Kind: "EndpointSlice", Name: e.Namespace + "/" + e.Name}, Field: field, Reason: cluster.Misconfigured, Message: message,
-		})
+		problems = append(problems, cluster.EndpointSliceIgnored.OnField(cluster.Object{Kind: "EndpointSlice",
+			Name: e.Namespace + "/" + e.Name}, field,
+			message))
 	}
 	for _, e := range endpoints {
 		if e.Service == "" && len(callbackService) > 0 {

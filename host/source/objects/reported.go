@@ -15,9 +15,9 @@ func Reported(r *v1alpha1.EgressRoute) cluster.Reported {
 	out := cluster.Reported{Pending: r.Status.ObservedGeneration != r.Generation}
 	for _, c := range r.Status.Conditions {
 		if c.Type == v1alpha1.Dropping && c.Status != metav1.ConditionFalse && c.ObservedGeneration == r.Generation {
-			out.Problems = append(out.Problems, cluster.Problem{
-				Object: cluster.KindRoute.Named(r.Name), Reason: cluster.Reason(c.Reason), Message: c.Message, Effect: cluster.Drop,
-			})
+			p := cluster.RouteDropping.On(cluster.KindRoute.Named(r.Name), c.Message)
+			p.Reason = cluster.Reason(c.Reason)
+			out.Problems = append(out.Problems, p)
 		}
 	}
 	return out

@@ -5,7 +5,6 @@ package summary
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/check"
@@ -13,65 +12,49 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 )
 
-// Fault is something that is wrong, ready for display. It comes from a problem, which an agent or gateway reports itself, or from
-// a finding of the checks of `sallyport doctor`. Notes are displayed as Faults too. A note is like a problem, but it may be
-// intended, or have its cause on another host.
-type Fault struct {
-	Subject string `json:"subject"` // the object, with its file, field or node
-	Message string `json:"message"`
-	Reason  string `json:"reason"` // a problem's reason, or a finding's check
-	Name    string `json:"-"`      // the object's short name, for Cause.Similar
-}
-
-func (f Fault) String() string { return Tag(f.Reason) + f.Subject + ": " + f.Message }
-
-// Tag formats a reason for the start of a line, so that users can look the reason up in the manual. It does not go at the end,
-// which is often a command to copy.
-func Tag(reason string) string {
-	if reason == "" {
-		return ""
+// Tag formats a problem's reason and code for the start of a line, so that users can look them up in the manual. They do not go
+// at the end, which is often a command to copy.
+func Tag(reason cluster.Reason, code cluster.Code) (tag string) {
+	for _, word := range []string{string(reason), string(code)} {
+		if word != "" {
+			tag += "[" + word + "] "
+		}
 	}
-	return "[" + reason + "] "
+	return tag
 }
 
-// Faults returns everything that is wrong according to one program's status.
-func Faults(s status.Status) []Fault { return append(Findings(s), Problems(s.Problems)...) }
+// Line formats a problem or a note for a list.
+func Line(p cluster.Problem) string { return Tag(p.Reason, p.Code) + p.String() }
 
-// Problems converts problems.
-func Problems(problems []cluster.Problem) (faults []Fault) {
-	for _, p := range problems {
-		faults = append(faults, Fault{Subject: strings.TrimSuffix(p.String(), ": "+p.Message), Message: p.Message, Reason: string(p.Reason), Name: p.Object.Name})
-	}
-	return faults
-}
+// Problems returns everything that is wrong according to one program's status.
+func Problems(s status.Status) []cluster.Problem { return append(Findings(s), s.Problems...) }
 
 // Findings runs the doctor's checks on the programs' statuses, and returns the errors and warnings. It leaves out the
 // programs' own Problems, and the checks that need to examine a host.
-func Findings(programs ...status.Status) (faults []Fault) {
+func Findings(programs ...status.Status) (found []cluster.Problem) {
 	var hosts []doctor.Host
 	for _, s := range programs {
 		hosts = append(hosts, check.FactsOfStatus(s))
 	}
-	for _, f := range doctor.Examine(hosts, nil).Findings {
-		if f.Severity == doctor.Info {
-			continue
+	for _, p := range doctor.Problems(hosts) {
+		if p.Where != "" && len(programs) > 1 {
+			p.Object.Name += " on " + p.Where
 		}
-		where := ""
-		if f.Where != "" && len(programs) > 1 {
-			where = " on " + f.Where
+		if p.Severity() != cluster.Info {
+			found = append(found, p.Problem)
 		}
-		faults = append(faults, Fault{Subject: f.Object.String() + where, Message: f.Found + ": " + f.Cure, Reason: f.Check, Name: f.Object.Name + where})
 	}
-	return faults
+	return cluster.SortProblems(found)
 }
 
 // NotesHeadline returns the headline for a status that has no problems, but notes too serious for a plain "No problems".
 // Otherwise it returns "".
 func NotesHeadline(notes []cluster.Problem) string {
+	notes = slices.DeleteFunc(slices.Clone(notes), func(n cluster.Problem) bool { return n.Effect.Weight() == 0 })
 	if len(notes) == 0 {
 		return ""
 	}
-	switch worst := slices.MinFunc(notes, compareNotes); {
+	switch worst := slices.MinFunc(notes, cluster.ByUrgency); {
 	case worst.Reason == cluster.ImpairedHolder:
 		return "Another gateway has a problem that harms traffic:"
 	case worst.Effect == cluster.Drop:
@@ -82,37 +65,25 @@ func NotesHeadline(notes []cluster.Problem) string {
 	return ""
 }
 
-// Notes converts notes. Those that NotesHeadline announces come first, so that a shortened list still has them.
-func Notes(notes []cluster.Problem) []Fault {
-	return Problems(slices.SortedStableFunc(slices.Values(notes), compareNotes))
-}
-
-// compareNotes orders notes by their effect. A note about a fault of a VIP's holder (ImpairedHolder) comes first, because that
-// fault may cause the others.
-func compareNotes(a, b cluster.Problem) int {
-	weight := func(n cluster.Problem) int {
-		if n.Reason == cluster.ImpairedHolder {
-			return cluster.Drop.Weight() + 1
-		}
-		return n.Effect.Weight()
-	}
-	return weight(b) - weight(a)
-}
-
-// Cause represents a group of faults whose messages differ only in the object's name, in addresses and in numbers. It embeds
-// the first.
+// Cause stands for the problems of one kind. It has the text of the first.
 type Cause struct {
-	Fault
-	Similar string `json:"likewise,omitempty"` // counts the others, and names some
+	Subject string         `json:"subject"` // the object, with its file, field or node
+	Message string         `json:"message"`
+	Reason  cluster.Reason `json:"reason"`
+	Code    cluster.Code   `json:"code,omitempty"`
+	Similar string         `json:"likewise,omitempty"` // counts the others, and names some
 }
 
-// Causes groups the faults, and keeps their order.
-func Causes(faults []Fault) (causes []Cause) {
-	for _, alike := range group(faults, Fault.pattern) {
-		c := Cause{Fault: alike[0]}
+func (c Cause) String() string { return Tag(c.Reason, c.Code) + c.Subject + ": " + c.Message }
+
+// Causes groups the problems by their kind, the most urgent first.
+func Causes(problems []cluster.Problem) (causes []Cause) {
+	for _, alike := range group(slices.SortedStableFunc(slices.Values(problems), cluster.ByUrgency), causeOf) {
+		first := alike[0]
+		c := Cause{Subject: first.Subject(), Message: first.Message, Reason: first.Reason, Code: first.Code}
 		var names []string
-		for _, f := range alike[1:] {
-			names = append(names, f.Name)
+		for _, p := range alike[1:] {
+			names = append(names, p.Object.Name)
 		}
 		if len(names) > 0 {
 			c.Similar = fmt.Sprintf("and %d like it: %s", len(names), elide(condense(names), 3))
@@ -122,13 +93,12 @@ func Causes(faults []Fault) (causes []Cause) {
 	return causes
 }
 
-// pattern returns the key by which faults are grouped: the reason, and the message without the object's name and without the
-// words that have a digit.
-func (f Fault) pattern() string {
-	words := slices.DeleteFunc(strings.Fields(f.Message), func(word string) bool {
-		return strings.ContainsAny(word, "0123456789") || strings.Trim(word, `,:;()"`) == f.Name
-	})
-	return f.Reason + " " + strings.Join(words, " ")
+// causeOf returns what the problems of one cause have in common.
+func causeOf(p cluster.Problem) cluster.Problem {
+	if kind, known := p.Code.Kind(); !known || kind.OwnCause {
+		return p
+	}
+	return cluster.Problem{Code: p.Code}
 }
 
 // group returns the items that share a key, in the order of each key's first item.

@@ -14,7 +14,6 @@ func TestTheVerdictFollowsTheEffect(t *testing.T) {
 		if len(notes) == 0 {
 			t.Fatal("the case has no note")
 		}
-		cluster.FillEffects(notes)
 		return notes
 	}
 	zone := cluster.Snapshot{VIPZones: map[netip.Addr]string{vip: "west"}}
@@ -34,5 +33,30 @@ func TestTheVerdictFollowsTheEffect(t *testing.T) {
 		if got := NotesHeadline(c.notes); !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: the verdict is %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestCausesFollowTheKinds(t *testing.T) {
+	route := cluster.KindRoute.Named
+	var got []string
+	for _, c := range Causes([]cluster.Problem{
+		cluster.ObjectInvalid.On(route("old"), "no VIP"),
+		cluster.ObjectInvalid.On(route("older"), "a bad port"),
+		cluster.TunnelPortClash.On(route("a"), "the same words"),
+		cluster.FwmarkClash.On(route("b"), "the same words"),
+		cluster.PartnerStoppedAnswering.On(route("payments"), "203.0.113.1:443 is silent"),
+		cluster.PartnerStoppedAnswering.On(route("ledger"), "203.0.113.2:443 is silent"),
+		cluster.RolloutStopped.On(cluster.Object{Name: "Sallyport"}, "has stopped"),
+	}) {
+		got = append(got, strings.TrimSpace(c.String()+" "+c.Similar))
+	}
+	want := `[Misconfigured] [rollout-stopped] Sallyport: has stopped
+[PartnerFails] [partner-stopped-answering] EgressRoute payments: 203.0.113.1:443 is silent
+[PartnerFails] [partner-stopped-answering] EgressRoute ledger: 203.0.113.2:443 is silent
+[Invalid] [object-invalid] EgressRoute old: no VIP and 1 like it: older
+[Misconfigured] [tunnel-port-clash] EgressRoute a: the same words
+[Misconfigured] [fwmark-clash] EgressRoute b: the same words`
+	if text := strings.Join(got, "\n"); text != want {
+		t.Errorf("got\n%s\nwant\n%s", text, want)
 	}
 }

@@ -1,0 +1,61 @@
+package cluster
+
+// Problems of a Helm release, which `kubectl sallyport` finds. They come first, because they cause others.
+var (
+	NoGatewayRuns = declare(ProblemKind{
+		Code: "no-gateway-runs", Reason: Misconfigured, Effect: Drop, Check: "installation", CausesOthers: true,
+		Meaning: "no gateway runs",
+		Fix:     "correct what keeps the gateways from starting, and repeat the helm command",
+	})
+	NoGatewayAnswers = declare(ProblemKind{
+		Code: "no-gateway-answers", Reason: Misconfigured, Check: "installation", CausesOthers: true,
+		Meaning: "no gateway answers the command",
+		Fix:     "see each gateway's error",
+	})
+	NoAgentRuns = declare(ProblemKind{
+		Code: "no-agent-runs", Reason: Misconfigured, Effect: Bypass, Check: "installation", CausesOthers: true,
+		Meaning: "there is no agent",
+		Fix:     "check the Helm value agent.nodeSelector, and repeat the helm command",
+	})
+	PodsPrevented = declare(ProblemKind{
+		Code: "pods-prevented", Reason: Misconfigured, Severity: Error, Check: "installation",
+		CausesOthers: true, OwnCause: true,
+		Meaning: "gateway or agent pods are scaled down or rejected",
+		Fix:     "remove the cause, and repeat the helm command",
+	})
+	PodsMissing = declare(ProblemKind{
+		Code: "pods-missing", Reason: Misconfigured, Check: "installation", CausesOthers: true, OwnCause: true,
+		Meaning: "gateway or agent pods do not exist yet",
+		Fix:     "see the namespace's events",
+	})
+	VolumeMissing = declare(ProblemKind{
+		Code: "volume-missing", Reason: Misconfigured, Check: "installation", CausesOthers: true,
+		Meaning: "a pod waits for a volume",
+		Fix:     "create it, or correct the value that names it, and repeat the helm command",
+	})
+	ReleasePending = declare(ProblemKind{
+		Code: "release-pending", Reason: Misconfigured, Severity: Info, Check: "installation", CausesOthers: true,
+		Meaning: "helm is running, or was killed",
+		Fix:     "if helm no longer runs, roll back to the pending revision",
+	})
+	UninstallUnfinished = declare(ProblemKind{
+		Code: "uninstall-unfinished", Reason: Misconfigured, Check: "installation", CausesOthers: true,
+		Meaning: "helm uninstall has not finished, or has left its pods",
+		Fix:     "repeat it, or run the command that the message gives",
+	})
+	RolloutStopped = declare(ProblemKind{
+		Code: "rollout-stopped", Reason: Misconfigured, Check: "installation", CausesOthers: true,
+		Meaning: "a new gateway pod does not become ready",
+		Fix:     "correct the cause that this pod reports, and repeat the helm command",
+	})
+	NodeWaitsForAgent = declare(ProblemKind{
+		Code: "node-waits-for-agent", Reason: Misconfigured, Severity: Error, Check: "installation", CausesOthers: true,
+		Meaning: "a node gets no new pods until its agent has rules",
+		Fix:     "repair the node's agent",
+	})
+	PodUnhealthy = declare(ProblemKind{
+		Code: "pod-unhealthy", Check: "installation", CausesOthers: true,
+		Meaning: "a gateway or agent does not run, answer or apply its rules",
+		Fix:     "fix the cause that the message gives",
+	})
+)
