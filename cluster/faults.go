@@ -13,7 +13,7 @@ import (
 
 // Faults is a set of the kinds of Problem that harm a VIP's traffic on a gateway. A gateway that has one is impaired.
 // Gateways send the set to each other, so a bit keeps its meaning in all releases.
-type Faults uint32
+type Faults uint64
 
 // The kinds of fault. Each is named after the part of the host or the network that is at fault.
 const (
@@ -43,36 +43,38 @@ const (
 	Credentials
 	// StaleView means that the gateway cannot follow its source of the cluster state, so that it learns of no new pod.
 	StaleView
+
+// The next 16 bits are subjectBits. A further kind is therefore declared as 1 << 32, 1 << 33 and so on.
 )
 
 // HolderOnlyFaults are the faults that only a holder can test. A former holder cannot test them again, so it keeps reporting
 // them for a while, even if they have been repaired.
 const HolderOnlyFaults = Firewall | SwitchPort | BlockDelivery
 
-// subjectBits are the upper 16 bits. They distinguish faults of the same kind: see WithSubject.
+// subjectBits distinguish faults of the same kind: see WithSubject.
 const subjectBits Faults = 0xffff << 16
 
 // WithSubject tells two faults of the same kind apart by their subject, the thing that is faulty. For example, no gateway has a
 // route to 203.0.113.0/24, and one also lacks a route to 198.51.100.0/24. All have the fault Routing, but that one must rank
 // lower.
 //
-// A hash of the subject sets two of the upper 16 bits. In about one case of 67, a second subject sets no further bit.
+// A hash of the subject sets two of the subjectBits. In about one case of 67, a second subject sets no further bit.
 func (f Faults) WithSubject(subject string) Faults {
 	sum := crc32.ChecksumIEEE([]byte(subject))
 	return f | 1<<(16+sum%16) | 1<<(16+sum/16%16)
 }
 
-var faultNames = [...]string{
-	"mover", "forwarding", "routing", "next hop", "firewall", "rp_filter", "ARP", "conntrack", "rules", "node address", "second next hop", "switch port", "block", "block delivery",
-	"credentials", "stale view",
+var faultNames = map[Faults]string{
+	Mover: "mover", Forwarding: "forwarding", Routing: "routing", NextHop: "next hop", Firewall: "firewall",
+	ReversePath: "rp_filter", ARP: "ARP", Conntrack: "conntrack", Rules: "rules", NodeAddress: "node address",
+	SecondNextHop: "second next hop", SwitchPort: "switch port", Block: "block", BlockDelivery: "block delivery",
+	Credentials: "credentials", StaleView: "stale view",
 }
 
 // Names returns the names of the faults.
 func (f Faults) Names() (names []string) {
-	for i, name := range faultNames {
-		if f&(1<<i) != 0 {
-			names = append(names, name)
-		}
+	for rest := f &^ subjectBits; rest != 0; rest &= rest - 1 { // for each bit that is set
+		names = append(names, cmp.Or(faultNames[rest&-rest], "a fault of a later release"))
 	}
 	return names
 }
@@ -85,8 +87,9 @@ func (f Faults) OfHolder() Faults { return f &^ Mover }
 // Compare orders gateways as holders, the best first: it returns a negative number if f is better than other. It compares three
 // counts in turn, and the lower one wins: the kinds of fault without Mover, all kinds of fault, and the subject bits.
 func (f Faults) Compare(other Faults) int {
-	count := func(f Faults) int { return bits.OnesCount32(uint32(f &^ subjectBits)) }
-	return cmp.Or(count(f.OfHolder())-count(other.OfHolder()), count(f)-count(other), bits.OnesCount32(uint32(f))-bits.OnesCount32(uint32(other)))
+	count := func(f Faults) int { return bits.OnesCount64(uint64(f &^ subjectBits)) }
+	return cmp.Or(count(f.OfHolder())-count(other.OfHolder()), count(f)-count(other),
+		bits.OnesCount64(uint64(f))-bits.OnesCount64(uint64(other)))
 }
 
 // Harm says which VIPs' traffic a Problem harms on the gateway that reports it, and by which fault. The zero value is no harm.
@@ -132,9 +135,3 @@ func FaultsOf(problems []Problem, vip netip.Addr) (f Faults) {
 	}
 	return f
 }
-
-// Unheard is the reason of a problem with a next hop that does not answer.
-const Unheard Reason = "Unheard"
-
-// ImpairedHolder is the reason of a standby's note about the faults of a VIP's holder.
-const ImpairedHolder Reason = "ImpairedHolder"

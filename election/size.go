@@ -43,6 +43,9 @@ func (e Entry) size() int {
 			size += number
 		}
 	}
+	if e.Health != (Health{}) {
+		size += 3 * number // it is sent twice, and may be the only hint
+	}
 	if e.Successor != "" {
 		size += 1 + textSize(e.Successor)
 	}

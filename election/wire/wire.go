@@ -34,7 +34,7 @@ func must[T any](mode T, err error) T {
 
 // Encode returns the bytes of a message. Equal messages give equal bytes.
 func Encode(msg election.Message) ([]byte, error) {
-	data, err := encoding.Marshal(msg)
+	data, err := encoding.Marshal(withHealth(msg))
 	if err != nil {
 		return nil, fmt.Errorf("encode election message of %s: %w", msg.From, err)
 	}
@@ -55,12 +55,15 @@ func Decode(data []byte) (election.Message, error) {
 		return election.Message{}, fmt.Errorf("decode election message: %w", err)
 	}
 	msg := read.Message
+	var h hints
 	if len(read.Hints) > 0 {
-		_ = cbor.Unmarshal(read.Hints, &msg.Hints) // a hint that cannot be read stays zero
+		_ = cbor.Unmarshal(read.Hints, &h) // a hint that cannot be read stays zero
 	}
+	msg.Hints = h.Hints
 	if err := check(msg); err != nil {
 		return election.Message{}, fmt.Errorf("decode election message of %q: %w", msg.From, err)
 	}
+	readHealth(msg.Entries, h.Health)
 	return msg, nil
 }
 
