@@ -112,6 +112,11 @@ var (
 		Meaning: "no recent connection to a partner has had a reply",
 		Fix:     "ask the partner whether it is up, and allows the egress IP",
 	})
+	PartnerListCut = declare(ProblemKind{
+		Code: "partner-list-cut", Reason: PartnerFails, Effect: Drop, CausesOthers: true,
+		Meaning: "a holder has more failing partners than it can tell the other gateways",
+		Fix:     "read the holder's status, which has them all",
+	})
 	NoAuditLog = declare(ProblemKind{
 		Code: "no-audit-log", Reason: Misconfigured,
 		Meaning: "a route has audit: true, and a gateway keeps no audit log",

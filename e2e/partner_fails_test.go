@@ -81,3 +81,27 @@ func TestAHandshakeThatTheClientResetsIsAnAnswer(t *testing.T) {
 		return nil
 	})
 }
+
+// The partner's SYN-ACKs reach the holder, and are lost in the cluster.
+func TestAPartnerThatAnswersIsNotBlamed(t *testing.T) {
+	t.Parallel()
+	w := startFor(t, lab.Options{}, families[:1])
+	health := func() status.RouteHealth {
+		_, _ = w.SeenAs(selected(1), families[0].partner, 100*time.Millisecond) // an attempt
+		return w.status(lab.Gateway, w.holder()).Routes[0].RouteHealth
+	}
+	w.await(func() error {
+		if h := health(); h.Partner != status.PartnerOK {
+			return fmt.Errorf("the holder has %+v", h)
+		}
+		return nil
+	})
+	w.nft(selected(1), "table inet deaf { chain in { type filter hook input priority -5; ip protocol tcp drop; }; }")
+	defer w.nft(selected(1), "delete table inet deaf") // the lab is used again
+	// A silent partner stops being ok after ten seconds, long before it counts as failing.
+	for began := time.Now(); time.Since(began) < 16*time.Second; time.Sleep(pace) {
+		if h := health(); h.Partner != status.PartnerOK {
+			t.Fatalf("the holder has %+v", h)
+		}
+	}
+}

@@ -157,7 +157,9 @@ func addCaller(name string, partner netip.Addr) action {
 	return func(r *healthyRun, _ context.Context) error {
 		var destinations []spec
 		for _, a := range r.site.inFamilies(partner) {
-			destinations = append(destinations, spec{"cidr": netip.PrefixFrom(a, a.BitLen()), "ports": []spec{{"port": closedPort}}})
+			// A single address with its port would have to answer, and its silence would rightly be a problem.
+			pair := netip.PrefixFrom(a, a.BitLen()-1).Masked()
+			destinations = append(destinations, spec{"cidr": pair, "ports": []spec{{"port": closedPort}}})
 		}
 		route := r.site.route(siteVIPs[1:2])
 		route["destinations"] = destinations

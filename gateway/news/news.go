@@ -20,8 +20,11 @@ type News struct {
 	// Keys are the fingerprints of the keys in the gossip key file, and Encrypts is the fingerprint of the key that encrypts.
 	Keys     []string `cbor:"1,keyasint,omitempty"`
 	Encrypts string   `cbor:"2,keyasint,omitempty"`
-	// Failing are the failing partners of the VIPs that the gateway holds.
-	Failing []Failing `cbor:"3,keyasint,omitempty"`
+	// Failing are as many of the failing partners as fit. The first FailingAsHolder are those of the VIPs that the gateway holds.
+	Failing         []Failing `cbor:"3,keyasint,omitempty"`
+	FailingAsHolder int       `cbor:"4,keyasint,omitempty"`
+	// NoVerdicts is true after a start, until Failing is valid.
+	NoVerdicts bool `cbor:"5,keyasint,omitempty"`
 }
 
 // Failing is a partner (To) that has stopped answering the connections of a route.
@@ -30,7 +33,7 @@ type Failing struct {
 	Route  uint16     // the route's ID
 	Source netip.Addr // the egress IP that the partner sees
 	To     netip.AddrPort
-	// Answered is the Unix time of the last answer.
+	// Answered is the Unix time of the last answer, or 0 if none is known.
 	Answered int64
 }
 

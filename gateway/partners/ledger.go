@@ -12,12 +12,12 @@ import (
 	"github.com/sallyport/sallyport/gateway/news"
 )
 
-// This file decides when a partner counts as failing: it has answered a route before, and now leaves its new TCP connections
-// unanswered. Watch feeds it from conntrack events, once in each period (evaluateEvery).
+// This file decides when a partner counts as failing: it should answer a route, and leaves its new TCP connections unanswered.
+// Watch feeds it from conntrack events, once in each period (evaluateEvery).
 //
 // Say a route lists 203.0.113.0/24. That CIDR is a "destination", and 203.0.113.9:443 is a "target" in it. A target is "known"
-// once it has answered any gateway. Only attempts to known targets count, so a connection to an unused address of the CIDR proves
-// nothing.
+// once it has answered any gateway. A connection to an unused address of the CIDR proves nothing, so only attempts to known
+// targets count, and to those that the route itself promises (see promised.go).
 
 const (
 	// A destination is failing after minAttempts new connections without a reply, if the first and the last are at least
@@ -58,6 +58,8 @@ type history struct {
 	first, last time.Time
 	lastTried   netip.AddrPort
 	failing     bool
+	latest      netip.AddrPort       // the target of the last attempt, also while failing is set
+	guessed     map[uint16]time.Time // see countsGuess
 }
 
 // recordKnown records an answer, and forgets the oldest target if there are too many.
@@ -86,36 +88,59 @@ func (l *ledger) setRoutes(routes []cluster.PlannedRoute) {
 	}
 }
 
-// destinationOf returns the narrowest entry of the route's spec.destinations that matches the target.
-func (l *ledger) destinationOf(t target) (_ destination, found bool) {
+// entryOf returns the narrowest entry of the route's spec.destinations that matches the target, or nil.
+func (l *ledger) entryOf(t target) (best *cluster.Destination) {
 	route := l.routes[t.route]
 	if route == nil || !slices.Contains(route.EgressIPs(), t.source) {
-		return destination{}, false
+		return nil
 	}
-	var best *cluster.Destination
 	for i := range route.Destinations {
-		if d := &route.Destinations[i]; d.CIDR.Contains(t.to.Addr()) && d.Matches(t.to.Addr(), cluster.TCP, t.to.Port()) && (best == nil || d.CIDR.Bits() > best.CIDR.Bits()) {
+		d := &route.Destinations[i]
+		if d.CIDR.Contains(t.to.Addr()) && d.Matches(t.to.Addr(), cluster.TCP, t.to.Port()) &&
+			(best == nil || d.CIDR.Bits() > best.CIDR.Bits()) {
 			best = d
 		}
 	}
-	if best == nil {
-		return destination{}, false
+	return best
+}
+
+func destinationOf(t target, entry *cluster.Destination) destination {
+	return destination{route: t.route, source: t.source, name: cmp.Or(entry.Host, entry.CIDR.String()),
+		ports: fmt.Sprint(entry.Ports)}
+}
+
+// historyOf returns the history of the target's destination, which it creates if need be. It returns nil if the route no longer
+// matches the target.
+func (l *ledger) historyOf(t target) *history {
+	entry := l.entryOf(t)
+	if entry == nil {
+		return nil
 	}
-	return destination{route: t.route, source: t.source, name: cmp.Or(best.Host, best.CIDR.String()), ports: fmt.Sprint(best.Ports)}, true
+	d := destinationOf(t, entry)
+	if l.histories[d] == nil {
+		l.histories[d] = &history{known: map[netip.AddrPort]time.Time{}}
+	}
+	return l.histories[d]
+}
+
+// lists reports whether the route of d still has that destination for the target. A hostname counts whatever its addresses are.
+func (l *ledger) lists(d destination, to netip.AddrPort) bool {
+	t := target{d.route, d.source, to}
+	if entry := l.entryOf(t); entry != nil {
+		return destinationOf(t, entry) == d
+	}
+	route := l.routes[d.route]
+	return route != nil && slices.Contains(route.EgressIPs(), d.source) && slices.Contains(route.Hosts, d.name)
 }
 
 // recordKnown records that the target has answered this or another gateway. It returns the history of the target's destination,
 // or nil if the route no longer matches the target.
 func (l *ledger) recordKnown(t target, at time.Time) *history {
-	d, found := l.destinationOf(t)
-	if !found {
-		return nil
+	h := l.historyOf(t)
+	if h != nil {
+		h.recordKnown(t.to, at)
 	}
-	if l.histories[d] == nil {
-		l.histories[d] = &history{known: map[netip.AddrPort]time.Time{}}
-	}
-	l.histories[d].recordKnown(t.to, at)
-	return l.histories[d]
+	return h
 }
 
 // recordAnswer records that the target has answered a new connection of this holder.
@@ -126,30 +151,40 @@ func (l *ledger) recordAnswer(t target, now time.Time) {
 	}
 }
 
-// recordAttempts records n new connections to the target. It ignores a target that has never answered. Call it after
-// recordAnswer for the same period.
+// recordAttempts records n new connections to the target, unless nothing says that it should answer. Call it after recordAnswer
+// for the same period.
 func (l *ledger) recordAttempts(t target, n int, now time.Time) {
 	at, known := l.known[target{route: t.route, to: t.to}]
-	if !known {
+	entry := l.entryOf(t)
+	if entry == nil || (!known && !namesOneHost(entry)) {
 		return
 	}
-	d, _ := l.destinationOf(t)
-	h := l.histories[d]
-	// If the target has answered only under another egress IP or destination of the route, copy that answer to this history.
-	if h == nil || h.known[t.to].IsZero() {
-		h = l.recordKnown(t, at)
+	h := l.historyOf(t)
+	if known && h.known[t.to].IsZero() { // it has answered under another egress IP or destination of the route
+		h.recordKnown(t.to, at)
 	}
-	// Count nothing if the target could not be recorded, or if the destination has answered in this very period.
-	if h == nil || h.known[t.to].IsZero() || h.answered.Equal(now) {
+	if h.answered.Equal(now) || (!known && !h.promises(entry, t.to.Port(), now)) {
 		return
 	}
 	if h.attempts == 0 {
 		h.first = now
 	}
 	h.attempts += n
-	if h.last = now; !h.failing {
+	h.last = now
+	h.latest = t.to
+	if !h.failing {
 		h.lastTried = t.to
 	}
+}
+
+// suspects returns the target of the last attempt of each destination that has not answered since.
+func (l *ledger) suspects() (targets []target) {
+	for d, h := range l.histories {
+		if h.attempts > 0 {
+			targets = append(targets, target{d.route, d.source, h.latest})
+		}
+	}
+	return targets
 }
 
 // markFailing marks the destinations that are failing, and removes old records. Call it before recordAttempts, so that each
@@ -161,7 +196,8 @@ func (l *ledger) markFailing(now time.Time) {
 		maps.DeleteFunc(h.known, func(to netip.AddrPort, at time.Time) bool {
 			return now.Sub(at) > knownFor && (!h.failing || to != h.lastTried)
 		})
-		if len(h.known) == 0 || l.routes[d.route] == nil {
+		maps.DeleteFunc(h.guessed, func(_ uint16, at time.Time) bool { return now.Sub(at) > idleAfter })
+		if len(h.known)+len(h.guessed)+h.attempts == 0 {
 			delete(l.histories, d)
 		}
 		for to, at := range h.known {
@@ -173,8 +209,10 @@ func (l *ledger) markFailing(now time.Time) {
 			continue
 		}
 		h.failing = h.failing || (h.attempts >= minAttempts && h.last.Sub(h.first) >= failsAfter)
-		// Start over if the target now belongs to another destination, has been forgotten, or is no longer tried.
-		if current, _ := l.destinationOf(target{d.route, d.source, h.lastTried}); current != d || h.known[h.lastTried].IsZero() || now.Sub(h.last) > idleAfter {
+		// Start over if the target now belongs to another destination, or is no longer tried. A deleted route keeps its
+		// histories, because Helm may create it again.
+		isEdited := l.routes[d.route] != nil && !l.lists(d, h.lastTried)
+		if isEdited || now.Sub(h.last) > idleAfter {
 			h.resetAttempts()
 		}
 	}
@@ -185,7 +223,7 @@ func (l *ledger) markFailing(now time.Time) {
 // results.
 func (l *ledger) adopt(holds func(source netip.Addr) bool, advertised []news.Failing, now time.Time) {
 	for d, h := range l.histories {
-		if holds(d.source) {
+		if holds(d.source) && l.routes[d.route] != nil {
 			h.answered = time.Time{}
 			h.resetAttempts()
 		}
@@ -194,10 +232,24 @@ func (l *ledger) adopt(holds func(source netip.Addr) bool, advertised []news.Fai
 		if !holds(f.Source) {
 			continue
 		}
-		if h := l.recordKnown(target{f.Route, f.Source, f.To}, time.Unix(f.Answered, 0)); h != nil {
-			h.attempts, h.first, h.last, h.lastTried, h.failing = 1, now, now, f.To, true
+		h := l.historyOf(target{f.Route, f.Source, f.To})
+		if h == nil {
+			continue
 		}
+		if f.Answered != 0 {
+			h.recordKnown(f.To, time.Unix(f.Answered, 0))
+		}
+		h.resume(f.To, now)
 	}
+}
+
+// resume continues a failure that another gateway or an earlier run has found. at is when it was last seen.
+func (h *history) resume(to netip.AddrPort, at time.Time) {
+	h.failing = true
+	h.attempts = 1
+	h.first = at
+	h.last = at
+	h.lastTried = to
 }
 
 // failure is the verdict on a failing destination.
@@ -207,9 +259,16 @@ type failure struct {
 }
 
 func (f failure) problem() cluster.Problem {
-	return cluster.PartnerStoppedAnswering.On(cluster.KindRoute.Named(f.route), fmt.Sprintf(
-		"%s has answered no new connection since %s: the partner is down, or no longer allows %s",
-		f.To, time.Unix(f.Answered, 0).UTC().Format(time.RFC3339), f.Source))
+	partner := f.To.String()
+	if _, err := netip.ParsePrefix(f.destination); err != nil { // a hostname
+		partner += " (" + f.destination + ")"
+	}
+	message := fmt.Sprintf("%s answers no new connection: the partner is down, or does not allow %s", partner, f.Source)
+	if f.Answered != 0 {
+		message = fmt.Sprintf("%s has answered no new connection since %s: the partner is down, or no longer allows %s",
+			partner, time.Unix(f.Answered, 0).UTC().Format(time.RFC3339), f.Source)
+	}
+	return cluster.PartnerStoppedAnswering.On(cluster.KindRoute.Named(f.route), message)
 }
 
 // verdicts returns the failures, sorted, and the IDs of the healthy routes: those with an answer within idleAfter, and no
@@ -224,10 +283,13 @@ func (l *ledger) verdicts(now time.Time) (failures []failure, answered map[uint1
 		if h.attempts > 0 && now.Sub(h.first) >= doubtAfter {
 			awaitingReply[d.route] = true
 		}
-		if !h.failing {
+		if !h.failing || l.routes[d.route] == nil {
 			continue
 		}
-		f := news.Failing{Route: d.route, Source: d.source, To: h.lastTried, Answered: h.known[h.lastTried].Unix()}
+		f := news.Failing{Route: d.route, Source: d.source, To: h.lastTried}
+		if at, known := h.known[h.lastTried]; known {
+			f.Answered = at.Unix()
+		}
 		failures = append(failures, failure{Failing: f, route: l.routes[d.route].Name, destination: d.name})
 	}
 	maps.DeleteFunc(answered, func(route uint16, _ bool) bool { return awaitingReply[route] })

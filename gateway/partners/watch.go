@@ -3,6 +3,9 @@ package partners
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 	"net/netip"
 	"slices"
 	"sync"
@@ -48,7 +51,8 @@ type Watch struct {
 	answers, replicated tally
 	// The other fields are the results of the last evaluation. The maps are keyed by route ID.
 	failures []failure
-	answered map[uint16]bool // the routes whose partners are known to answer
+	cutLists []cluster.Problem // one for each holder whose failures have not all arrived
+	answered map[uint16]bool   // the routes whose partners are known to answer
 	totals   map[uint16]status.Connects
 }
 
@@ -72,15 +76,16 @@ func (w *Watch) count(in *tally, vip netip.Addr, f flows.Flow) {
 	in.add(target{snat.RouteOf(f.Mark), cmp.Or(f.BlockAddr, vip), netip.AddrPortFrom(f.Dst, f.DstPort)})
 }
 
-// Part returns the watch's task, problems and status, for the gateway to run and report. board publishes this gateway's failing
-// partners by gossip, and members has those of the other gateways.
-func (w *Watch) Part(env part.Env, board *news.Board, members func() []gossip.Member) part.Part {
-	ev := &evaluator{Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes), ledger: ledger{histories: map[destination]*history{}}}
+// Part returns the watch's task, problems and status, for the gateway to run and report. file keeps the ledger across restarts.
+// board publishes this gateway's failing partners by gossip, and members has those of the other gateways.
+func (w *Watch) Part(env part.Env, file string, board *news.Board, members func() []gossip.Member) part.Part {
+	ev := &evaluator{
+		Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes),
+		ledger: ledger{histories: map[destination]*history{}}, file: ledgerFile{path: file},
+	}
+	board.Edit(func(n *news.News) { n.NoVerdicts = true })
 	return part.Part{
-		Tasks: []task.Task{{Name: "partners", Priority: priority.Ordinary, Run: task.Infallible(func(ctx context.Context) {
-			defer ev.attempts.Close()
-			reconcile.Every(ctx, evaluateEvery, func(context.Context) { ev.evaluate(time.Now()) })
-		})}},
+		Tasks:    []task.Task{{Name: "partners", Priority: priority.Ordinary, Run: task.Infallible(ev.run)}},
 		Problems: []status.ProblemSource{w.problems},
 		Describe: w.describe,
 	}
@@ -92,7 +97,7 @@ func (w *Watch) problems() (problems []cluster.Problem) {
 	for _, f := range w.failures {
 		problems = append(problems, f.problem())
 	}
-	return problems
+	return append(problems, w.cutLists...)
 }
 
 func (w *Watch) describe(s *status.Status, plan cluster.Plan) {
@@ -118,13 +123,30 @@ func (w *Watch) describe(s *status.Status, plan cluster.Plan) {
 // evaluator has the state of the Watch's periodic task, which alone uses it.
 type evaluator struct {
 	*Watch
-	env        part.Env
-	board      *news.Board
-	members    func() []gossip.Member
-	anchors    conntrack.Anchors // maps a cloud's private addresses in conntrack entries to their VIPs
-	ledger     ledger            // decides which destinations are failing
-	attempts   conntrack.Attempts
-	advertised []news.Failing // last published on the board
+	env      part.Env
+	board    *news.Board
+	members  func() []gossip.Member
+	anchors  conntrack.Anchors // maps a cloud's private addresses in conntrack entries to their VIPs
+	ledger   ledger            // decides which destinations are failing
+	attempts conntrack.Attempts
+	file     ledgerFile
+	// lastAttempts has the reply tuple of the last attempt to each target in the previous period.
+	lastAttempts map[target]conntrack.Tuple
+}
+
+func (ev *evaluator) run(ctx context.Context) {
+	defer ev.attempts.Close()
+	if err := ev.file.restore(&ev.ledger); err != nil {
+		ev.env.Log.Warn("the partners' saved answers cannot be used, learning them again", "error", err)
+	}
+	reconcile.Every(ctx, evaluateEvery, func(context.Context) { ev.evaluate(time.Now()) })
+	ev.save(time.Now())
+}
+
+func (ev *evaluator) save(now time.Time) {
+	if err := ev.file.save(&ev.ledger, now); err != nil {
+		ev.env.Log.Warn("cannot save the partners' answers, so a restart may end an alarm: check --state-dir", "error", err)
+	}
 }
 
 // evaluate feeds the connection attempts and answers of the past period to the ledger, and publishes the failing partners.
@@ -132,6 +154,7 @@ func (ev *evaluator) evaluate(now time.Time) {
 	held := ev.env.Held()
 	// holds reports whether an egress IP is a held VIP, or in the block of one.
 	holds := func(source netip.Addr) bool { return held[ev.env.Blocks.VIP(source)] }
+	earlierAttempts := ev.lastAttempts
 	attemptCounts := ev.drainAttempts(len(held) > 0)
 	ev.mu.Lock()
 	answers, replicated := ev.answers, ev.replicated
@@ -148,7 +171,10 @@ func (ev *evaluator) evaluate(now time.Time) {
 	for t := range answers {
 		l.recordAnswer(t, now)
 	}
-	ev.adoptOthersFailures(now)
+	if err := ev.recordLoneReplies(earlierAttempts, now); err != nil {
+		ev.env.Log.Warn("cannot follow the partners' health", "error", err)
+	}
+	cutLists := ev.adoptOthersFailures(now)
 	l.markFailing(now) // before this period's attempts are recorded, so that each attempt has had time for its answer
 	for t, n := range attemptCounts {
 		if holds(t.source) {
@@ -156,11 +182,17 @@ func (ev *evaluator) evaluate(now time.Time) {
 		}
 	}
 	failures, answered := l.verdicts(now)
-	ev.advertise(failures, holds)
+	if len(l.routes) > 0 {
+		ev.advertise(failures, holds)
+	}
+	if !slices.Equal(failures, ev.failures) || now.Sub(ev.file.writtenAt) >= saveEvery {
+		ev.save(now)
+	}
 
 	ev.mu.Lock()
 	defer ev.mu.Unlock()
 	ev.failures, ev.answered = failures, answered
+	ev.cutLists = cutLists
 	totals := make(map[uint16]status.Connects, len(ev.totals))
 	for id, total := range ev.totals {
 		if l.routes[id] != nil { // drop the totals of deleted routes
@@ -179,19 +211,47 @@ func (ev *evaluator) evaluate(now time.Time) {
 // drainAttempts returns the connection attempts of the last period, from conntrack events. Only a holder subscribes to them.
 func (ev *evaluator) drainAttempts(isHolder bool) tally {
 	attemptCounts := tally{}
+	ev.lastAttempts = map[target]conntrack.Tuple{}
 	if !isHolder {
 		ev.attempts.Close()
 	} else if err := ev.attempts.Drain(ev.env.SNAT.Zone, func(e *conntrack.Entry) {
-		attemptCounts.add(target{snat.RouteOf(e.Mark), ev.anchors.VIP(e.VIP()), netip.AddrPortFrom(e.Original.Dst, e.Original.DstPort)})
+		t := target{snat.RouteOf(e.Mark), ev.anchors.VIP(e.VIP()), netip.AddrPortFrom(e.Original.Dst, e.Original.DstPort)}
+		if attemptCounts.add(t); attemptCounts[t] > 0 {
+			ev.lastAttempts[t] = e.Reply
+		}
 	}); err != nil {
 		ev.env.Log.Warn("cannot follow the partners' health", "error", err)
 	}
 	return attemptCounts
 }
 
+// recordLoneReplies finds the partners that have sent a SYN-ACK which the pod has not acknowledged, as when the pod's node drops
+// the tunnel's packets. Answered is not called for those. It looks up one attempt of each destination that seems silent.
+func (ev *evaluator) recordLoneReplies(attempts map[target]conntrack.Tuple, now time.Time) error {
+	suspects := slices.DeleteFunc(ev.ledger.suspects(), func(t target) bool { return attempts[t] == conntrack.Tuple{} })
+	if len(suspects) == 0 {
+		return nil
+	}
+	table, err := conntrack.NewWriter()
+	if err != nil {
+		return err
+	}
+	defer table.Close()
+	for _, t := range suspects {
+		switch e, err := table.Find(attempts[t], ev.env.SNAT.Zone); {
+		case errors.Is(err, fs.ErrNotExist): // a reset in reply to a SYN deletes the entry
+		case err != nil:
+			return err
+		case e.Status&conntrack.SeenReply != 0:
+			ev.ledger.recordAnswer(t, now)
+		}
+	}
+	return nil
+}
+
 // adoptOthersFailures copies the failing partners that other gateways have advertised into the ledger. It accepts a gateway's
-// report only for the VIPs which that gateway holds.
-func (ev *evaluator) adoptOthersFailures(now time.Time) {
+// report only for the VIPs which that gateway holds. It returns a problem for each report that is incomplete.
+func (ev *evaluator) adoptOthersFailures(now time.Time) (cutLists []cluster.Problem) {
 	holders := map[netip.Addr]string{} // the holder of each VIP that this gateway does not hold itself
 	for _, s := range ev.env.States() {
 		if s.Role != election.Holder {
@@ -199,22 +259,34 @@ func (ev *evaluator) adoptOthersFailures(now time.Time) {
 		}
 	}
 	for _, m := range ev.members() {
-		if !m.Self && m.Name != "" {
-			ev.ledger.adopt(func(source netip.Addr) bool { return holders[ev.env.Blocks.VIP(source)] == m.Name }, news.Of(m).Failing, now)
+		theirs := news.Of(m)
+		if m.Self || m.Name == "" || m.Advert == "" || theirs.NoVerdicts {
+			continue
+		}
+		ev.ledger.adopt(func(source netip.Addr) bool { return holders[ev.env.Blocks.VIP(source)] == m.Name }, theirs.Failing, now)
+		if lacking := theirs.FailingAsHolder - len(theirs.Failing); lacking > 0 && m.Alive {
+			cutLists = append(cutLists, cluster.PartnerListCut.On(cluster.KindGateway.Named(ev.env.Node), fmt.Sprintf(
+				"its list of failing partners is cut, and lacks %d of those that %s has found: read the status of %[2]s", lacking,
+				m.Name)))
 		}
 	}
+	return cutLists
 }
 
-// advertise advertises the failing partners of the held VIPs to the other gateways.
+// advertise tells the other gateways the failing partners. Those of the held VIPs come first. The others follow, so that they
+// are in the news already when this gateway takes their VIPs over.
 func (ev *evaluator) advertise(failures []failure, holds func(netip.Addr) bool) {
-	var own []news.Failing
+	var own, others []news.Failing
 	for _, f := range failures {
 		if holds(f.Source) {
 			own = append(own, f.Failing)
+		} else {
+			others = append(others, f.Failing)
 		}
 	}
-	if !slices.Equal(own, ev.advertised) {
-		ev.advertised = own
-		ev.board.Edit(func(n *news.News) { n.Failing = own })
-	}
+	ev.board.Edit(func(n *news.News) {
+		n.Failing = slices.Concat(own, others)
+		n.FailingAsHolder = len(own)
+		n.NoVerdicts = false
+	})
 }
