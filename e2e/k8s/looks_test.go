@@ -58,7 +58,8 @@ func (w *world) looks(l *load) {
 // listed looks at the line that kubectl has of the route.
 func (w *world) listed(pods int) error {
 	line := strings.Join(strings.Fields(w.kubectl("get", "egressroute", "payments")), " ")
-	want := fmt.Sprintf("NAME VIP HOLDER PODS READY AGE payments %s %s %d True ", theVIP, lab.NodeName(w.holder(w.everyNode()...)), pods)
+	want := fmt.Sprintf("NAME VIP HOLDER PODS READY DROPPING AGE payments %s %s %d True ", theVIP,
+		lab.NodeName(w.holder(w.everyNode()...)), pods)
 	if !strings.HasPrefix(line, want) {
 		return fmt.Errorf("kubectl get egressroute says %q, want %q", line, want)
 	}

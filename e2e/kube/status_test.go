@@ -160,7 +160,8 @@ func TestTheHolderWritesTheStatusAndNothingTwice(t *testing.T) {
 		t.Errorf("another's condition is gone: %+v", r.Status.Conditions)
 	}
 	out, err := server.Kubectl(t.Context(), "", "get", "egressroutes", "payments")
-	if err != nil || !contains(strings.Join(strings.Fields(out), " "), "NAME VIP HOLDER PODS READY AGE payments 192.0.2.10 n1 3 True") {
+	if err != nil || !contains(strings.Join(strings.Fields(out), " "), "NAME VIP HOLDER PODS READY DROPPING AGE payments "+
+		"192.0.2.10 n1 3 True False") {
 		t.Errorf("kubectl get: %v\n%s", err, out)
 	}
 	await.True(t, "two events", func() bool {
@@ -398,6 +399,10 @@ func TestKubectlAndReadersLearnWhyARouteIsNotReady(t *testing.T) {
 		table, err := server.Kubectl(t.Context(), "", "get", "egressroutes", "-o", "wide")
 		if err != nil || !contains(strings.Join(strings.Fields(table), " "), `payments ["192.0.2.10","192.0.2.99"] n1 3 `+ready, reason) {
 			t.Errorf("want the VIPs, %s and %s: %v\n%s", ready, reason, err, table)
+		}
+		if dropping := strings.Contains(strings.Join(strings.Fields(table), " "), " 3 "+ready+" "+
+			"True "); dropping != (reported != "[]") {
+			t.Errorf("the column DROPPING does not show %s:\n%s", reported, table)
 		}
 		view, err := client.PodView(t.Context(), "default", "web")
 		must(t, err)
