@@ -177,6 +177,10 @@ func (w *walk) selection() bool {
 			w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", view.Route, view.Candidates[i].SelectedBy)
 			w.beginStep("access", w.Agent.Node).ok("EgressRoute %s allows namespace %s", view.Route, w.Question.Namespace)
 		}
+		if !view.VIP.IsValid() {
+			w.familyWithoutVIP(to)
+			return false
+		}
 		vip := view.VIP.String()
 		if view.Source.IsValid() { // the route is SNATed to an address of the VIP's block, a CIDR that moves with the VIP
 			vip += fmt.Sprintf(" and %s of its block", view.Source)
@@ -271,4 +275,19 @@ func commaList[T fmt.Stringer](all []T) string {
 		texts = append(texts, v.String())
 	}
 	return strings.Join(texts, ", ")
+}
+
+// familyWithoutVIP ends the walk of a packet to a destination whose address family has no VIP in the matching route.
+func (w *walk) familyWithoutVIP(to string) {
+	family := "IPv4"
+	if w.Question.Packet.Dst.Is6() {
+		family = "IPv6"
+	}
+	w.beginStep("destination", w.Agent.Node).add(Wrong,
+		fmt.Sprintf("EgressRoute %s matches %s, but has no %s VIP, so the node rejects the connection", w.Agent.View.Route, to,
+			family),
+		"a route with an "+family+" VIP",
+		"add an "+family+" VIP to spec.vips, or let the client use the partner's address of the other family; "+
+			"if the route only implies this family, listing a public "+family+" CIDR ends that: "+
+			"see docs/reference/egressroute.md#ipv6-and-dual-stack")
 }

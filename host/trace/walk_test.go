@@ -369,3 +369,16 @@ func TestNoAdviceAddsAnAddressThatNoRouteCanMatch(t *testing.T) {
 		}
 	}
 }
+
+func TestARejectedFamilyIsExplained(t *testing.T) {
+	f := wellFacts()
+	f.Question.Packet.Dst = netip.MustParseAddr("2001:db8:7::5")
+	f.Agent.View.VIP = netip.Addr{}
+	f.Probe = nil
+	r := Walk(f)
+	last := r.Steps[len(r.Steps)-1]
+	if r.FirstWrong != len(r.Steps) || !strings.Contains(last.Found, "has no IPv6 "+
+		"VIP") || !strings.Contains(last.Cure, "spec.vips") {
+		t.Errorf("the steps are %+v", r.Steps)
+	}
+}
