@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/chromium"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/host/status"
 )
 
 var update = flag.Bool("update", false, "draw the pictures in docs/ anew")
@@ -203,4 +205,24 @@ func TestThePageTakesATokenFromElsewhere(t *testing.T) {
 	w.must(os.Rename(file+"-away", file))
 	stranger(401)
 	w.content(lab.Gateway, 1)
+}
+
+func TestThePageShowsRoutedVIPsOfBothFamilies(t *testing.T) {
+	t.Parallel()
+	repeats(t, "TestThePageShowsAFailoverLive")
+	w := startRelayWorld(t, lab.Options{}, families)
+	p := w.page("n1", "http://"+lab.GatewayHTTP+"/")
+	vips := w.status(lab.Gateway, 1).VIPs
+	if !slices.ContainsFunc(vips, func(v status.VIP) bool { return v.Addr.Is6() }) {
+		t.Fatalf("the VIPs are %+v", vips)
+	}
+	for _, v := range vips {
+		w.must(p.Await(fmt.Sprintf(`/^n\d$/.test(document.querySelector("[data-vip='%s'] .holder")?.textContent)`, v.Addr)))
+	}
+	for _, s := range families {
+		w.must(p.Eval(fmt.Sprintf(`$("filter").value = "%s"; $("filter").dispatchEvent(new Event("input"))`, s.partner), nil))
+		w.must(p.Await(`document.querySelector("[data-route=payments]")`))
+	}
+	w.must(p.Eval(`$("filter").value = ""; draw()`, nil))
+	w.must(p.Legible())
 }

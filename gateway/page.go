@@ -33,7 +33,10 @@ func (r *Gateway) pageView(ctx context.Context) (v statuspage.View) {
 			s.Problems = forHelm(s.Problems)
 			s.Notes = forHelm(s.Notes)
 		}
-		v = statuspage.BuildView(s, statuspage.Site{Periods: r.owner.Periods, Pauses: r.owner.Pauses(), Nodes: nodes, Gateways: r.owner.Gateways(), Port: r.cfg.pagePort()})
+		v = statuspage.BuildView(s, statuspage.Site{
+			Periods: r.owner.Periods, Pauses: r.owner.Pauses(), Nodes: nodes, Gateways: r.owner.Gateways(),
+			Routes: r.currentPlan().Routes, Port: r.cfg.pagePort(),
+		})
 	})
 	return v
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -29,7 +30,7 @@ func dashboardCommand() *cobra.Command {
 Ctrl-C. If that gateway stops, another one serves the page. Needs RBAC permissions to list
 Sallyport's pods and to get and create pods/portforward.
 
-On a gateway's host, with --http, it only checks that the page is served and prints its URL.
+On a gateway's host, it only checks that the page is served at --http, and prints its URL.
 
 The page shows the state as one gateway sees it. --gateway chooses the gateway.`,
 		Args: cobra.NoArgs,
@@ -47,9 +48,18 @@ The page shows the state as one gateway sees it. --gateway chooses the gateway.`
 				showURL(cmd, url, open)
 				return nil
 			}
+			// Without any flag, a gateway on this host comes before the cluster of a kubeconfig.
+			var noLocalPage error
+			if !isKubectlPlugin() && !access.selectsCluster(cmd.Flags()) && gateway == "" && port == 0 {
+				var url string
+				if url, noLocalPage = localPage(cmd.Context(), addr); noLocalPage == nil {
+					showURL(cmd, url, open)
+					return nil
+				}
+			}
 			client, forwarder, err := access.connect("dashboard")
 			if err != nil {
-				return err
+				return errors.Join(noLocalPage, err)
 			}
 			d := &survey.Dashboard{Config: access.survey, Cluster: client, Dialer: forwarder, Forwarder: forwarder, Gateway: gateway, OnPick: func(m survey.Member) {
 				safePrintf(cmd.ErrOrStderr(), "gateway %s/%s on %s\n", m.Namespace, m.Pod, m.Node)
@@ -76,10 +86,14 @@ The page shows the state as one gateway sees it. --gateway chooses the gateway.`
 
 // localPage checks that addr serves the status page, and returns the page's URL.
 func localPage(ctx context.Context, addr string) (string, error) {
-	if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || port == "" {
 		return "", fmt.Errorf("--http %s: give ADDRESS:PORT, such as 127.0.0.1:9871", addr)
 	}
-	url := "http://" + addr + "/"
+	if host == "" || net.ParseIP(host).IsUnspecified() { // as in the gateway's own --http
+		host = "127.0.0.1"
+	}
+	url := "http://" + net.JoinHostPort(host, port) + "/"
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

@@ -20,6 +20,12 @@ type Route struct {
 	Packets uint64   `json:"packets"`
 	Bytes   uint64   `json:"bytes"`
 
+	// Partner is status.RouteHealth.Partner. Unanswered counts the route's connections through this gateway, if none has ever
+	// been answered.
+	Partner      string       `json:"partner,omitempty"`
+	Unanswered   uint64       `json:"unanswered,omitempty"`
+	Destinations List[string] `json:"destinations"` // CIDRs and hostnames, for the filter
+
 	Connections int           `json:"connections"`
 	Fullest     *status.Ports `json:"fullest,omitempty"` // SNAT ports in use towards the destination that needs the most
 }
@@ -28,11 +34,11 @@ type Route struct {
 const noHolder = "NoHolder"
 
 // routes returns the rows, sorted by name. If there are more than mostRoutes, it leaves out routes without a fault first.
-func routes(s status.Status) List[Route] {
+func routes(s status.Status, planned []cluster.PlannedRoute) List[Route] {
 	byName := map[string]*Route{}
 	route := func(name string) *Route {
 		if byName[name] == nil {
-			byName[name] = &Route{Name: name, Holders: []string{}, Faults: []string{}}
+			byName[name] = &Route{Name: name, Holders: []string{}, Faults: []string{}, Destinations: truncate[string](nil, 0)}
 		}
 		return byName[name]
 	}
@@ -40,6 +46,22 @@ func routes(s status.Status) List[Route] {
 		out := route(r.Name)
 		out.VIP, out.Pods, out.Packets, out.Bytes = r.Addresses(), r.Pods, r.Traffic.Packets, r.Traffic.Bytes
 		out.Connections, out.Fullest = r.Connections, r.Fullest
+		out.Partner = r.Partner
+		if r.Connects.Answered == 0 {
+			out.Unanswered = r.Connects.Tried
+		}
+	}
+	for _, r := range planned {
+		destinations := slices.Clone(r.Hosts)
+		for _, d := range r.Destinations {
+			destinations = append(destinations, d.CIDR.String())
+		}
+		route(r.Name).Destinations = truncate(destinations, mostDestinations/min(len(planned), mostRoutes))
+	}
+	for _, n := range s.Notes {
+		if n.Is(cluster.PartnerSilent) {
+			include(&route(n.Object.Name).Faults, string(n.Reason))
+		}
 	}
 	routesOfVIP := map[cluster.Object][]string{}
 	for _, v := range s.VIPs {
@@ -81,28 +103,32 @@ func include(list *[]string, item string) {
 
 // Outage describes the VIPs in use that have no holder.
 type Outage struct {
-	Routes  List[string] `json:"routes"`  // that use them
-	Missing []string     `json:"missing"` // the gateways that this one does not reach
+	Routes List[string] `json:"routes"` // that use them
 }
 
 // outage returns nil if each VIP in use has a holder.
-func outage(vips []status.VIP, gateways []status.Gateway) *Outage {
+func outage(vips []status.VIP) *Outage {
 	var routes []string
-	missing := []string{}
 	for _, v := range vips {
-		if v.Holder != "" || len(v.Routes) == 0 {
-			continue
-		}
-		routes = append(routes, v.Routes...)
-		for _, g := range gateways {
-			if !slices.Contains(v.Voters, g.Name) {
-				include(&missing, g.Name)
-			}
+		if v.Holder == "" {
+			routes = append(routes, v.Routes...)
 		}
 	}
 	if len(routes) == 0 {
 		return nil
 	}
 	slices.Sort(routes)
-	return &Outage{Routes: truncate(slices.Compact(routes), mostRoutesOfOutage), Missing: missing}
+	return &Outage{Routes: truncate(slices.Compact(routes), mostRoutesOfOutage)}
+}
+
+// missing returns the other gateways that this one does not reach.
+func missing(s status.Status, gateways []status.Gateway) []string {
+	names := []string{}
+	for _, g := range gateways {
+		lacks := func(v status.VIP) bool { return !slices.Contains(v.Voters, g.Name) }
+		if g.Name != s.Name && slices.ContainsFunc(s.VIPs, lacks) {
+			names = append(names, g.Name)
+		}
+	}
+	return names
 }

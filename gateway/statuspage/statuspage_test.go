@@ -250,7 +250,7 @@ func TestARouteWithAFaultIsAlwaysListed(t *testing.T) {
 	for i := range 2 * mostRoutes {
 		s.Routes = append(s.Routes, status.Route{Name: fmt.Sprint("route-", i)})
 	}
-	last := routes(s).First[mostRoutes-2:]
+	last := routes(s, nil).First[mostRoutes-2:]
 	if got := fmt.Sprint(last[0].Name, last[0].Faults, last[1].Name, last[1].Faults); got != "y[NoHolder]z[UnknownVIP]" {
 		t.Error(got)
 	}

@@ -26,6 +26,7 @@ type View struct {
 	Live     bool                  `json:"live"`            // false: the cluster state is an earlier run's
 	Error    string                `json:"error,omitempty"` // why the cluster state is not in the kernel
 	Gateways []Gateway             `json:"gateways"`
+	Missing  []string              `json:"missing"`          // the gateways that this one does not reach
 	Outage   *Outage               `json:"outage,omitempty"` // the VIPs in use that have no holder
 	VIPs     []VIP                 `json:"vips"`
 	Routes   List[Route]           `json:"routes"`
@@ -112,6 +113,7 @@ type Dropped struct {
 // The most items of each kind that the page shows.
 const (
 	mostRoutes          = 500
+	mostDestinations    = 4000 // of all routes together
 	mostNodes           = 200
 	mostHosts           = 500
 	mostAddressesOfHost = 8
@@ -126,6 +128,7 @@ type Site struct {
 	Pauses   []status.Pause                         // the times in which this gateway did not run
 	Nodes    []string                               // the names of all nodes of the cluster
 	Gateways []status.Gateway
+	Routes   []cluster.PlannedRoute
 	Port     uint16 // at which gateways serve their pages to other hosts; 0: they do not
 }
 
@@ -136,7 +139,8 @@ func BuildView(s status.Status, site Site) View {
 		Gateway: s.Name, Node: s.Node, Version: s.Version, Timing: s.Timing, Started: s.Started, Live: s.Live, Error: s.Apply.Error,
 		VIPs: []VIP{}, Dropped: []Dropped{}, Problems: truncate(s.Problems, mostProblems),
 		Faults: len(faults), Causes: truncate(summary.Causes(faults), mostProblems), Holdings: summary.Holdings(summary.Holders(s)),
-		Blocks: summary.Blocks(s), NotesHeadline: summary.NotesHeadline(s.Notes), Notes: truncate(summary.Causes(s.Notes), mostProblems),
+		Blocks: summary.Blocks(s), NotesHeadline: summary.NotesHeadline(s.Notes),
+		Notes: truncate(summary.Causes(s.Notes), mostProblems),
 	}
 	var free []netip.Addr
 	for _, x := range s.VIPs {
@@ -159,8 +163,10 @@ func BuildView(s status.Status, site Site) View {
 		v.VIPs = append(v.VIPs, out)
 	}
 	v.Free = summary.Ranges(free)
-	v.Routes, v.Nodes = routes(s), truncate(podsPerNode(status.Distinct(s.Pods), site.Nodes), mostNodes)
-	v.Outage, v.Gateways = outage(s.VIPs, site.Gateways), []Gateway{}
+	v.Routes, v.Nodes = routes(s, site.Routes), truncate(podsPerNode(status.Distinct(s.Pods), site.Nodes), mostNodes)
+	v.Outage = outage(s.VIPs)
+	v.Missing = missing(s, site.Gateways)
+	v.Gateways = []Gateway{}
 	for _, g := range site.Gateways {
 		out := Gateway{Gateway: g}
 		if site.Port != 0 && g.Addr.IsValid() {

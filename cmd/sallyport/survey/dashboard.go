@@ -29,7 +29,7 @@ type Dashboard struct {
 	Cluster   Installation
 	Dialer    Dialer
 	Forwarder Forwarder // asks which gateways are holders
-	// Gateway, a pod's or a node's name, selects the only gateway to use; "": a ready one, preferably a holder.
+	// Gateway, a pod's or a node's name, selects the only gateway to use; "": one that answers, preferably a holder.
 	Gateway string
 	// OnPick, if not nil, is called with each newly picked gateway.
 	OnPick func(Member)
@@ -62,16 +62,21 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 	var names []string
 	members = slices.DeleteFunc(members, func(m Member) bool {
 		names = append(names, m.Pod)
-		// Drop the gateways that have a Problem. Then keep the one that d.Gateway names or, without a name, the ready ones.
-		return m.Problem != "" || d.Gateway == "" && !m.Ready || d.Gateway != "" && d.Gateway != m.Pod && d.Gateway != m.Node
+		isWanted := d.Gateway == "" || d.Gateway == m.Pod || d.Gateway == m.Node
+		return m.Problem != "" || !isWanted
 	})
 	if len(members) == 0 && d.Gateway != "" {
 		return Member{}, fmt.Errorf("no running gateway is called %s or is on a node of that name: there are %s", d.Gateway, strings.Join(names, ", "))
 	}
 	if len(members) == 0 {
-		return Member{}, fmt.Errorf("no gateway is ready of %s: kubectl sallyport status shows why, and --gateway NAME opens the page of a gateway that is not ready", strings.Join(names, ", "))
+		return Member{}, fmt.Errorf("no gateway runs of %s: kubectl sallyport status shows why", strings.Join(names, ", "))
 	}
 	if len(members) > 1 {
+		// An answer counts for more than readiness. A gateway without a quorum is not ready, and the pod on a dead node stays
+		// ready for a while.
+		members = slices.Concat(
+			slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return !m.Ready }),
+			slices.DeleteFunc(members, func(m Member) bool { return m.Ready }))
 		Config{Timeout: d.Config.Timeout, AtOnce: len(members)}.askAll(ctx, members, d.Forwarder) // sets each member's Status
 		slices.SortStableFunc(members, func(a, b Member) int { return b.heldInUse() - a.heldInUse() })
 	}

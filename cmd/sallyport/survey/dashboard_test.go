@@ -153,11 +153,12 @@ func TestDashboardMovesToAnotherGateway(t *testing.T) {
 		t.Errorf("page of %s after the program of gw-1 died", got)
 	}
 	i.set("gw-2", "", false)
+	i.set("gw-0", "", true)
 	i.set("gw-1", working, true)
 	if got := page(t, url); got != "gw-1" {
 		t.Errorf("page of %s after the node of gw-2 was lost", got)
 	}
-	if want := []string{"gw-1", "gw-2", "gw-1"}; !slices.Equal(moved[:3], want) {
+	if want := []string{"gw-1", "gw-2", "gw-0", "gw-1"}; !slices.Equal(moved[:4], want) {
 		t.Errorf("moved %v, want %v first", moved, want)
 	}
 }
@@ -189,8 +190,9 @@ func TestDashboardStaysWithTheGatewayThatIsAskedFor(t *testing.T) {
 		t.Errorf("error %v", err)
 	}
 	i.pods = i.pods[:1]
+	i.pods[0].Status.Phase = corev1.PodPending
 	d.Gateway = ""
-	if _, err := d.Pick(t.Context()); err == nil || !strings.Contains(err.Error(), "--gateway NAME") {
+	if _, err := d.Pick(t.Context()); err == nil || !strings.Contains(err.Error(), "no gateway runs of gw-0") {
 		t.Errorf("error %v", err)
 	}
 }
@@ -236,5 +238,20 @@ func TestDashboardOpensAHoldersPage(t *testing.T) {
 	}
 	if got := page(t, serves(t, &Dashboard{}, i)); got != "gw-2" {
 		t.Errorf("the page is that of %s, want the holder of the VIP in use", got)
+	}
+}
+
+// The pods on dead nodes still count as ready, and the survivor has no quorum.
+func TestDashboardShowsTheLastSurvivor(t *testing.T) {
+	i := &installation{
+		pods:     []corev1.Pod{gatewayPod("gw-0", "n1", "True"), gatewayPod("gw-1", "n2", "True"), gatewayPod("gw-2", "n3", "False")},
+		statuses: map[string]string{"gw-2": `{"vips":[{}]}`},
+	}
+	var picked []string
+	url := serves(t, &Dashboard{OnPick: func(m Member) { picked = append(picked, m.Pod) }}, i)
+	i.set("gw-0", "", false)
+	i.set("gw-1", "", false)
+	if got := page(t, url); got != "gw-2" || len(picked) != 1 {
+		t.Errorf("the page is that of %s, after trying %v", got, picked)
 	}
 }
