@@ -40,13 +40,15 @@ audit: true that overlap a range of time. A gateway records connections only whi
 the VIP. As kubectl sallyport, the command searches the logs of the whole cluster. For plain
 hosts, give --http, or pass copies of all gateways' logs.
 
-A connection that is still open is found only if the gateways run with --audit-start.
+An open connection is found once it is a minute old, or at once if the gateways run with
+--audit-start.
 
 For a callback, --port is the VIP's port that the partner connected to. Use --partner to
 narrow the search.
 
 The exit status is 0 if connections are found, and 1 if there is none. It is 2 if the answer
-may be incomplete, whatever was found. The answer then ends with the gaps.`,
+may be incomplete: the range has a gap, or nothing was found in a range that reaches into the
+last minute. The answer ends with the gaps.`,
 		Example: `  kubectl sallyport audit --from 2027-01-01 --to 2027-02-01 --route payments -o jsonl
   kubectl sallyport audit --from 24h --pod shop/ --summary
   sallyport audit --at 14:03:07 --port 43211 --http ssh://n1,ssh://n2,ssh://n3`,

@@ -85,6 +85,8 @@ func TestAuditAnswersForARange(t *testing.T) {
 		{"--from 2025-11-21T02:30:00Z --to 2025-11-21T11:00:00Z --pod shop/ A B", "long", "", 0},
 		{"--from 2025-11-21 --pod shop/late A B", "late", "", 0},
 		{"--at 2025-11-21T14:00:00Z A B", "", "", 1},
+		{"--at 30s A B", "", "found once it is a minute old", 2},
+		{"--at 90s A B", "", "", 1},
 		{"--from 2025-11-21 --route crm A", "x", "b held 2001:db8:", 2},
 		{"--at 2025-11-21T03:30:00Z A", "x", "after the range", 0},
 		{"--at 2025-11-21T05:00:00Z A", "", "after the range", 2},

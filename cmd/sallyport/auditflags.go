@@ -47,7 +47,8 @@ func (a *auditFlags) register(f *pflag.FlagSet) {
 		"file that records the connections of routes with audit: true, - for the standard output, or none; repeat it for a file and -; default: "+auditLogIn("STATE-DIR"))
 	f.StringVar(&a.keep, "audit-keep", "1Gi", "total size limit of the audit log's files, such as 500Mi; the oldest are removed")
 	f.DurationVar(&a.keepFor, "audit-keep-for", 0, "remove a rotated file this long after its last record, such as 720h; 0: remove files only to stay within --audit-keep")
-	f.BoolVar(&a.starts, "audit-start", false, "also write a record when a connection starts, so that open connections can be found")
+	f.BoolVar(&a.starts, "audit-start", false,
+		"write a start record for every connection at once, and not only for those that stay open for a minute")
 	f.IntVar(&a.queue, "audit-queue", 1<<16, "maximum number of events waiting to be written; further connections are read from conntrack later, or counted as lost")
 }
 

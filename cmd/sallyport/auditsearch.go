@@ -40,13 +40,16 @@ type auditCoverage struct {
 	// open in the range is missing if it ended in such a gap.
 	LaterGaps []audit.Gap `json:"laterGaps"`
 
+	// Recent is the part of the range that lies in the last minute. A connection that began then has no record while it is open.
+	Recent *audit.Gap `json:"recent,omitempty"`
+
 	readFailed bool // a log could not be read
 }
 
 // incomplete reports whether connections may be missing from the result. found is the number of matching connections. A gap
-// after the range (LaterGaps) makes the result incomplete only if nothing was found.
+// after the range (LaterGaps) and the last minute (Recent) make the result incomplete only if nothing was found.
 func (a *auditCoverage) incomplete(found int) bool {
-	return a.readFailed || len(a.Gaps) > 0 || found == 0 && len(a.LaterGaps) > 0
+	return a.readFailed || len(a.Gaps) > 0 || (found == 0 && (len(a.LaterGaps) > 0 || a.Recent != nil))
 }
 
 // coverage finishes the search, and computes the gaps in the logs.
@@ -62,6 +65,9 @@ func (s *auditSearch) coverage() auditCoverage {
 	}
 	if s.now.After(q.To) {
 		a.LaterGaps = h.Gaps(q.VIP, q.To, s.now)
+	}
+	if recent := s.now.Add(-audit.OpenFoundAfter); q.To.After(recent) {
+		a.Recent = &audit.Gap{From: slices.MaxFunc([]time.Time{recent, q.From}, time.Time.Compare), To: q.To}
 	}
 	for _, l := range h.Losses {
 		if !l.Record.Time.Before(q.From) {

@@ -131,7 +131,7 @@ func printCoverage(w io.Writer, a auditCoverage, found int) {
 	case a.incomplete(found):
 		fmt.Fprintln(w, "The logs cannot tell whether there was such a connection.")
 	default:
-		fmt.Fprintln(w, "No such connection is recorded. Only routes with audit: true have records, and open connections need --audit-start.")
+		fmt.Fprintln(w, "No such connection is recorded. Only routes with audit: true have records.")
 	}
 	fmt.Fprintln(w)
 	for _, l := range mergeRotated(a.Looked) { // a.Looked has a summary of each file that was read
@@ -186,5 +186,9 @@ func printGaps(w io.Writer, a auditCoverage) {
 	list("The answer is incomplete. Connections that ended in these gaps may be missing:", a.Gaps)
 	if len(a.Gaps) == 0 {
 		list(fmt.Sprintf("A long connection is missing if it ended in a gap after the range (%d in all):", len(a.LaterGaps)), a.LaterGaps[:min(len(a.LaterGaps), maxLaterGaps)])
+	}
+	if a.Recent != nil {
+		printWrapped(w, "The answer may be incomplete from %s on: an open connection is found once it is a minute old.",
+			formatTime(a.Recent.From))
 	}
 }

@@ -60,6 +60,12 @@ func AccountingEnabled() bool {
 	return err == nil && on == 1
 }
 
+// EventsOff reports whether the kernel sends no events for the entries that it creates now.
+func EventsOff() bool {
+	on, err := sysctl.Int("net/netfilter/nf_conntrack_events")
+	return err == nil && on == 0
+}
+
 // Normal returns the entry's timeout on a host that forwards its packets.
 func (t Timeouts) Normal(e Entry) time.Duration {
 	switch e.Original.Protocol {

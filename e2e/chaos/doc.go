@@ -1,6 +1,13 @@
 // Package chaos injects random faults into a lab, and checks Sallyport's guarantees from outside. A seed determines the
 // faults, so a run can be repeated.
 //
+// # Audit
+//
+// `make chaos AUDIT=1` audits all routes, adds datagrams that nobody answers, and captures at the partner. A minute after
+// the last step, `sallyport audit` must have each captured connection with its pod, or report a gap for it. A crash causes a gap
+// of three minutes, which excuses much. So an even seed draws only handovers, clean stops, killed agents, and changes of pods
+// and routes.
+//
 // # Conditions
 //
 // `bin/chaos --lasting --conditions` gives the gateways a real API server. A route that has dropped all traffic for ten

@@ -16,6 +16,8 @@ type Plan struct {
 	MemoryPressure bool
 	// Groups gives the lab five gateways in two groups, and adds the faults of groups.
 	Groups bool
+	// Audit compares the audit log with the partner's capture. An even seed then has only faults that lose no record.
+	Audit bool
 }
 
 // evenPair reports whether the pair has the even VIPs. Four seeds in a row have both answers on both networks of a site.
@@ -31,10 +33,14 @@ func (p Plan) Steps() iter.Seq[Step] {
 		if p.Groups { // twice, because they are what such a run is for
 			kinds = slices.Concat(Kinds, groupKinds, groupKinds)
 		}
+		planned := p.Audit && p.Seed%2 == 0
+		if planned {
+			kinds = plannedKinds
+		}
 		var bag []Kind
 		for n := 1; ; n++ {
 			s := Step{Number: n, Hold: p.hold(r), Await: r.IntN(2) == 0, OfUDP: p.Groups && r.IntN(2) == 0}
-			if r.IntN(5) == 0 {
+			if r.IntN(5) == 0 && !planned {
 				s.Faults = storm(r, kinds)
 			} else {
 				if len(bag) == 0 {

@@ -94,6 +94,13 @@ func Run(ctx context.Context, o Options) (err error) {
 			r.say("the routes were moved %d times", w.router.moves)
 		}()
 	}
+	var auditor *auditor
+	if o.Audit {
+		if auditor, err = startAuditor(ctx, w); err != nil {
+			return err
+		}
+		defer auditor.stop()
+	}
 	r.say("everything runs; seed %d, timing %s", o.Seed, o.Timing)
 	for s := range o.Steps() {
 		if s.Number < o.First {
@@ -102,10 +109,20 @@ func Run(ctx context.Context, o Options) (err error) {
 		if r.endsBefore(s.Number) || ctx.Err() != nil {
 			break
 		}
+		if o.Audit { // a step may end a node's clients
+			auditor.noteClaims()
+		}
 		if err := r.step(ctx, s); err != nil {
 			return r.report(s, err)
 		}
 		r.steps++
+	}
+	if o.Audit {
+		summary, err := auditor.judge(ctx)
+		if err != nil {
+			return r.report(r.now, err)
+		}
+		r.say("%s", summary)
 	}
 	if err := r.spreadOut(ctx); err != nil {
 		return r.report(r.now, err)
@@ -236,6 +253,9 @@ func (r *run) report(s fmt.Stringer, err error) error {
 	}
 	if r.Leaks {
 		mode = fmt.Sprintf(" LEAKS=1 LAST=%d", r.Last)
+	}
+	if r.Audit {
+		mode += " AUDIT=1"
 	}
 	if r.Groups {
 		mode += " GROUPS=1"

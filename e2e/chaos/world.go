@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport/sallyport/datapath/flows"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/host/status"
 )
@@ -30,23 +31,26 @@ func (w *world) writeRoutes(more string) error {
 vip: %s
 namespaceSelector: {}
 limits: {connectionsPerPod: 1000}
+audit: %t
 destinations:
 - cidr: %s/32
   ports: [{protocol: TCP, port: %d, endPort: %d}]
-%s`, tcpVIP, lab.PartnerAddr, lab.TCPPort, lab.PushPort, more)),
+%s`, tcpVIP, w.audited, lab.PartnerAddr, lab.TCPPort, lab.PushPort, more)),
 		w.Manifests.WriteRoute("kyc", fmt.Sprintf(`
 vip: %s
 namespaceSelector: {}
+audit: %t
 destinations:
 - cidr: %s/32
   ports: [{protocol: UDP, port: %d}]
-%s`, blockAddr, lab.PartnerAddr, lab.UDPPort, more)),
+%s`, blockAddr, w.audited, lab.PartnerAddr, lab.UDPPort, more)),
 		w.Manifests.WriteRoute("ping", fmt.Sprintf(`
 vips: [%s, %s, %s, %s]
 namespaceSelector: {}
 limits: {bandwidth: 100M}
+audit: %t
 destinations: [{cidr: %s/32}]
-`, pingPool[0], pingPool[1], pingPool[2], pingPool[3], lab.PartnerAddr)))
+`, pingPool[0], pingPool[1], pingPool[2], pingPool[3], w.audited, lab.PartnerAddr)))
 }
 
 // world is a lab with everything running, traffic from every node, and somebody who
@@ -57,6 +61,7 @@ type world struct {
 	talkers    map[int]*talker // by node; none for one whose pods are new
 	generation map[int]int
 	router     router
+	audited    bool // the routes have audit: true
 
 	failingMovers map[int]bool // by node
 
@@ -76,7 +81,7 @@ func build(ctx context.Context, o lab.Options, p Plan) (_ *world, err error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &world{Lab: l, talkers: map[int]*talker{}, generation: map[int]int{}}
+	w := &world{Lab: l, talkers: map[int]*talker{}, generation: map[int]int{}, audited: p.Audit}
 	errs := []error{w.writeRoutes(""), w.labelGateways()}
 	for j := 1; j <= w.Options.Nodes; j++ {
 		errs = append(errs, w.Annotate(selected(j), allRoutes))
@@ -180,7 +185,8 @@ func (w *world) inStep(ctx context.Context) func() error {
 			}
 			standbys := 0
 			for _, s := range v.Replication.Standbys {
-				if s.InSync && s.LagSeconds == 0 {
+				// A holder that audits streams each event at once, so a standby that reads in intervals seldom has no lag.
+				if s.InSync && (s.LagSeconds == 0 || (w.audited && s.LagSeconds <= flows.ReadEvery.Seconds())) {
 					standbys++
 				}
 			}

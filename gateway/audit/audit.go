@@ -30,10 +30,11 @@ func (k Key) dst() netip.Addr { return netip.AddrFrom16(k.Dst).Unmap() }
 
 // What happened to a connection.
 const (
-	Began   Kind = iota + 1 // its first packet was translated, or it was replicated from another gateway
-	Closed                  // both sides of a TCP connection have closed it, or one has reset it
-	Gone                    // the kernel has deleted its entry
-	Present                 // a dump of the table listed it
+	Began    Kind = iota + 1 // its first packet was translated, or it was replicated from another gateway
+	Closed                   // both sides of a TCP connection have closed it, or one has reset it
+	Gone                     // the kernel has deleted its entry
+	Present                  // a dump of the table listed it
+	Answered                 // the other side has answered it, so that it may be replicated
 )
 
 // Kind is the type of an Observation.
@@ -54,6 +55,7 @@ type Observation struct {
 	Reset      bool // the connection was closed by a reset
 	Over       bool // TCP has closed it; unlike Kind Closed, also set for an entry of a dump
 	Replied    bool // the side that did not open the connection has answered
+	Local      bool // it is not replicated, so no other gateway knows it
 	// Expired says that a Gone connection timed out. Otherwise something deleted it.
 	Expired        bool
 	TrafficKnown   bool // Sent and Received are known

@@ -32,6 +32,10 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 		inDump[s.Key] = true
 		e, known := b.tracked[s.Key]
 		if known && e.id == s.ID {
+			if e.local && !s.Local { // the event of its answer was lost
+				e.local = false
+				b.tracked[s.Key] = e
+			}
 			continue
 		}
 		// If the key is known but the conntrack ID differs, the tracker has missed the end of an earlier connection.
@@ -77,9 +81,9 @@ func (b *Tracker) EndMissing(out []Record, missing []Missing, at time.Time, d *D
 }
 
 // appendUnobserved appends the end record of a connection whose end the kernel's events did not show. It appends nothing if that
-// record is written already. It also appends nothing if the connection was last seen open and this gateway does not hold its VIP.
+// record is written already. It also appends nothing if the connection was last seen open and another gateway has taken it over.
 func (b *Tracker) appendUnobserved(out []Record, k Key, e entry, at time.Time, d *Directory) []Record {
-	if e.written || e.closed == 0 && !e.state.held {
+	if e.written || (e.closed == 0 && !e.state.held && !e.local) {
 		return out
 	}
 	return b.appendEnd(out, &Observation{Key: k}, &e, at, d, Unobserved)
@@ -96,8 +100,8 @@ func (b *Tracker) Resign(out []Record, at time.Time) []Record {
 	return out
 }
 
-// Stop appends the records that would be lost with the tracker: those of closed connections, and of open ones whose VIP no
-// other gateway has taken over.
+// Stop appends the records that would be lost with the tracker: those of closed connections, and of open ones that no other
+// gateway has taken over.
 func (b *Tracker) Stop(out []Record, at time.Time, d *Directory) []Record {
 	for _, p := range b.vips {
 		// If this gateway has lost the VIP but has learnt of no other holder, it now records the ends that it had put off.
@@ -108,8 +112,12 @@ func (b *Tracker) Stop(out []Record, at time.Time, d *Directory) []Record {
 	}
 	first := len(out)
 	for k, e := range b.tracked {
-		if !e.written && (e.closed != 0 || e.state.held) {
+		switch {
+		case e.written:
+		case e.closed != 0 || e.state.held:
 			out = b.appendEnd(out, &Observation{Key: k}, &e, at, d, Stopped)
+		case e.local:
+			out = b.leave(out, k, e, at, d)
 		}
 	}
 	slices.SortFunc(out[first:], func(x, y Record) int {

@@ -18,11 +18,19 @@ type History struct {
 	spanIndex map[string]int // by gateway: its index in Spans, for the log that is being read
 }
 
-// Span is the time from a gateway's first record in one log to its last. The functions below also use it for any time range.
+// Span is the time from the first record of one run of a gateway to its last, in one log. The functions below also use it for any
+// time range.
 type Span struct {
 	Gateway  string
 	From, To time.Time
+
+	// These are as in Record, for the last line that was read.
+	run  time.Time
+	line uint64
 }
+
+// linesMissing is the Cause of the Loss that a reader finds by the numbers of the lines.
+const linesMissing = "a file of its log is missing, truncated or compressed"
 
 // Loss is a LostEvent record, with the time of its gateway's previous line. That time is zero if there is no such line.
 type Loss struct {
@@ -38,16 +46,24 @@ func (h *History) Add(r *Record) {
 	if !known {
 		i, known = h.spanIndex[r.Gateway]
 	}
-	if known {
+	// A new run does not show that the end of the previous run was read, so it gets its own Span. If it begins with a LostEvent,
+	// that record makes the gap.
+	if known && (r.Line != 1 || r.Event == LostEvent) {
 		s := &h.Spans[i]
+		if r.Line > 1 && (r.Line != s.line+1 || !r.Run.Equal(s.run)) {
+			h.addMissingLines(s, r.Time)
+		}
 		previous = earlierOf(s.To, r.Time)
 		s.From, s.To = earlierOf(s.From, r.Time), laterOf(s.To, r.Time)
+		if s.line++; r.Line != 0 {
+			s.run, s.line = r.Run, r.Line
+		}
 	} else {
 		if h.spanIndex == nil {
 			h.spanIndex = map[string]int{}
 		}
 		h.spanIndex[r.Gateway] = len(h.Spans)
-		h.Spans = append(h.Spans, Span{r.Gateway, r.Time, r.Time})
+		h.Spans = append(h.Spans, Span{r.Gateway, r.Time, r.Time, r.Run, r.Line})
 	}
 	switch r.Event {
 	case HolderEvent:
@@ -57,11 +73,27 @@ func (h *History) Add(r *Record) {
 	}
 }
 
-// EndLog marks the end of one log. complete is the time up to which the writer's checkpoint says that the log is complete, or
-// zero.
-func (h *History) EndLog(writer string, complete time.Time) {
+// addMissingLines records that the lines between the span's end and the time until were not read.
+func (h *History) addMissingLines(s *Span, until time.Time) {
+	r := Record{Time: laterOf(s.To, until), Event: LostEvent, Gateway: s.Gateway, Cause: linesMissing}
+	h.Losses = append(h.Losses, Loss{r, s.To})
+}
+
+// Progress is what a log's writer has last said about the log. It is zero if that is unknown.
+type Progress struct {
+	Complete time.Time // the log has all records up to this time
+	Run      time.Time // as in Record
+	Lines    uint64    // how many lines that run had written
+}
+
+// EndLog marks the end of one log.
+func (h *History) EndLog(writer string, p Progress) {
 	if i, known := h.spanIndex[writer]; known {
-		h.Spans[i].To = laterOf(h.Spans[i].To, complete)
+		s := &h.Spans[i]
+		if p.Lines > 0 && (s.line < p.Lines || !s.run.Equal(p.Run)) {
+			h.addMissingLines(s, p.Complete)
+		}
+		s.To = laterOf(s.To, p.Complete)
 	}
 	h.spanIndex = nil
 }

@@ -32,7 +32,7 @@ func logOf(h *History, log string) {
 		}
 		h.Add(&r)
 	}
-	h.EndLog(gateway, complete)
+	h.EndLog(gateway, Progress{Complete: complete})
 }
 
 func TestGaps(t *testing.T) {

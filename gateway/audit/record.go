@@ -30,7 +30,7 @@ const (
 	Timeout    Reason = "timeout"    // no packet for as long as the kernel waits
 	PodGone    Reason = "pod_gone"   // its pod was deleted
 	RouteGone  Reason = "route_gone" // its route was deleted
-	Moved      Reason = "moved"      // another gateway holds the VIP, and records the rest
+	Moved      Reason = "moved"      // it is not replicated, and another gateway has taken the VIP
 	Removed    Reason = "removed"    // by hand, or by a kernel whose table was full
 	Stopped    Reason = "stopped"    // this gateway stopped and no other took the VIP: the connection may go on
 	Unobserved Reason = "unobserved" // it ended before the record's time; events were lost
@@ -44,6 +44,10 @@ type Record struct {
 	Time    time.Time // when the event happened
 	Event   Event
 	Gateway string // the gateway that wrote the record
+	// Run is when the gateway's run began to write, and Line is the record's number in that run, from 1. Only the first line of
+	// each run, file and day has them. They show a reader whether lines before it are missing.
+	Run  time.Time
+	Line uint64
 
 	Route           string
 	Pod             Pod // zero if the pod is not known
@@ -84,6 +88,19 @@ func ProtocolName(number uint8) string {
 // Append appends the record to b as one line of JSON. It avoids encoding/json, which would be most of the gateway's cost for a
 // connection, and there can be ten thousand a second.
 func (r *Record) Append(b []byte) []byte {
+	if b = r.appendWithoutLine(b); r.Line != 0 {
+		b = Numbered(b, r.Run, r.Line)
+	}
+	return b
+}
+
+// Numbered adds the fields Run and Line to the record at the end of b.
+func Numbered(b []byte, run time.Time, line uint64) []byte {
+	b = AppendTime(append(b[:len(b)-len("}\n")], `,"run":"`...), run)
+	return append(appendNumber(append(b, '"'), "line", line), "}\n"...)
+}
+
+func (r *Record) appendWithoutLine(b []byte) []byte {
 	b = append(b, `{"time":"`...)
 	b = AppendTime(b, r.Time)
 	b = append(b, `","event":"`...)
@@ -231,6 +248,8 @@ type line struct {
 	Holder          string     `json:"holder"`
 	Lost            *uint64    `json:"lost"`
 	Cause           string     `json:"cause"`
+	Line            uint64     `json:"line"`
+	Run             time.Time  `json:"run"`
 
 	Block netip.Prefix `json:"block"`
 }
@@ -259,7 +278,7 @@ func Parse(text []byte) (Record, error) {
 		return Record{}, errors.New("read an audit record: it has no time")
 	}
 	r := Record{
-		Time: l.Time.UTC(), Event: l.Event, Gateway: l.Gateway, Route: l.Route, Block: l.Block,
+		Time: l.Time.UTC(), Event: l.Event, Gateway: l.Gateway, Route: l.Route, Block: l.Block, Run: l.Run.UTC(), Line: l.Line,
 		Pod:    Pod{Namespace: l.Namespace, Name: l.Pod, UID: l.UID, Node: l.Node},
 		Source: l.Source, SourcePort: l.SourcePort, VIP: l.VIP, Port: l.Port, Destination: l.Destination, DestinationPort: l.DestinationPort,
 		Protocol: l.Protocol, Callback: l.Callback, Answered: l.Answered, TakenOver: l.TakenOver, Reason: l.Reason, Holder: l.Holder, Lost: l.Lost, Cause: l.Cause,

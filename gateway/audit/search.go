@@ -30,7 +30,7 @@ func (q *Question) matches(r *Record) bool {
 }
 
 // Search finds the connections of a Question in the records of any number of gateways. A connection has an end record, and may
-// have a start record. If its start time is unknown, the connection counts as a match, although it may have begun after To.
+// have start records. If its start time is unknown, the connection counts as a match, although it may have begun after To.
 //
 // Search passes an end record to Found at once. So its memory grows only with the connections that are open, or that have moved
 // to another holder.
@@ -46,7 +46,14 @@ type Search struct {
 	Partial bool
 
 	open  map[connection][]openRecord // the records that no end has superseded yet
-	ended map[connection]int64        // the last end, in Unix milliseconds
+	ended map[ending]int64            // the last end, in Unix milliseconds
+}
+
+// ending says whose open records an end record supersedes. A flow that has Moved ends only on its gateway, and may start again on
+// the successor at an earlier time. Any other end has no gateway, and counts for all.
+type ending struct {
+	connection
+	gateway string
 }
 
 // connection identifies the records that can belong to one connection.
@@ -70,6 +77,7 @@ func connectionOf(r *Record) connection {
 type openRecord struct {
 	supersededFrom int64
 	line           string
+	gateway        string
 }
 
 // A start record may be added after its end, if the two are in different logs. So a Search remembers ends. Once it has
@@ -79,27 +87,38 @@ const mostRememberedEnds = 10_000
 
 // Add takes a start or end record, and its line.
 func (s *Search) Add(r *Record, line string) {
-	// Skip the connections that do not match, or that began after the range.
-	if !s.matches(r) || r.Start.After(s.To) || r.Event == StartEvent && r.Time.After(s.To) {
+	// Skip the connections that do not match, or that began after the range. A start record without a start time is of a
+	// connection that its gateway has noticed late.
+	if !s.matches(r) || r.Start.After(s.To) || (r.Event == StartEvent && r.Time.After(s.To.Add(OpenFoundAfter))) {
 		return
 	}
 	if s.open == nil {
-		s.open, s.ended = map[connection][]openRecord{}, map[connection]int64{}
+		s.open, s.ended = map[connection][]openRecord{}, map[ending]int64{}
 	}
 	c, at := connectionOf(r), r.Time.UnixMilli()
 	if r.Event == StartEvent {
-		s.keepOpen(c, openRecord{at, line})
+		s.keepOpen(c, at, r, line)
 		return
 	}
 	// From here on, r is an end record. It closes the open records that it supersedes.
+	end := ending{connection: c}
+	switch r.Reason {
+	case Unobserved: // its time may be the start of the next connection with these ports
+		at--
+	case Moved:
+		end.gateway = strings.Clone(r.Gateway)
+	}
 	if open, is := s.open[c]; is {
-		if s.open[c] = slices.DeleteFunc(open, func(o openRecord) bool { return o.supersededFrom <= at }); len(s.open[c]) == 0 {
+		superseded := func(o openRecord) bool {
+			return o.supersededFrom <= at && (end.gateway == "" || end.gateway == o.gateway)
+		}
+		if s.open[c] = slices.DeleteFunc(open, superseded); len(s.open[c]) == 0 {
 			delete(s.open, c)
 		}
 	}
 	mayHaveBegunElsewhere := r.TakenOver || r.Start.IsZero() // its start may be in another gateway's log
 	if mayHaveBegunElsewhere || len(s.ended) < mostRememberedEnds {
-		s.ended[c] = max(s.ended[c], at)
+		s.ended[end] = max(s.ended[end], at)
 	}
 	switch {
 	// Report an end that is not before the range, or that the combining Search needs (see Partial).
@@ -107,14 +126,14 @@ func (s *Search) Add(r *Record, line string) {
 		s.Found(r, line)
 	case r.Reason == Stopped:
 		// The gateway stopped before the range, but the connection may have continued. Only a later end supersedes that.
-		s.keepOpen(c, openRecord{at + 1, line})
+		s.keepOpen(c, at+1, r, line)
 	}
 }
 
-// keepOpen stores o as open, unless an end that supersedes it was added already.
-func (s *Search) keepOpen(c connection, o openRecord) {
-	if s.ended[c] < o.supersededFrom {
-		s.open[c] = append(s.open[c], openRecord{o.supersededFrom, strings.Clone(o.line)})
+// keepOpen stores r as open, unless an end that supersedes it was added already.
+func (s *Search) keepOpen(c connection, supersededFrom int64, r *Record, line string) {
+	if max(s.ended[ending{c, ""}], s.ended[ending{c, r.Gateway}]) < supersededFrom {
+		s.open[c] = append(s.open[c], openRecord{supersededFrom, strings.Clone(line), strings.Clone(r.Gateway)})
 	}
 }
 
@@ -122,9 +141,19 @@ func (s *Search) keepOpen(c connection, o openRecord) {
 func (s *Search) Finish() {
 	all := slices.Concat(slices.Collect(maps.Values(s.open))...)
 	slices.SortFunc(all, func(a, b openRecord) int { return strings.Compare(a.line, b.line) })
+	// Each holder and each file lists a connection again. The earliest record stands for all.
+	type podConnection struct {
+		connection
+		pod Pod
+	}
+	found := map[podConnection]bool{}
 	for _, o := range all {
 		var r Record
-		if r.Parse(o.line) == nil {
+		if r.Parse(o.line) != nil {
+			continue
+		}
+		if c := (podConnection{connectionOf(&r), r.Pod}); !found[c] {
+			found[c] = true
 			s.Found(&r, o.line)
 		}
 	}

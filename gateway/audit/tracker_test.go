@@ -39,7 +39,7 @@ func sight(kind Kind, port uint16, change ...func(*Observation)) Observation {
 func over(s *Observation)    { s.Over = true }
 func reset(s *Observation)   { s.Over, s.Reset = true, true }
 func expired(s *Observation) { s.Expired = true }
-func silent(s *Observation)  { s.Replied = false }
+func silent(s *Observation)  { s.Replied, s.Local = false, true }
 func later(s *Observation)   { s.ID++ }
 func counted(s *Observation) {
 	s.TrafficKnown, s.Sent, s.Received = true, Traffic{3, 300}, Traffic{2, 2000}
@@ -195,11 +195,14 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 		"closed and forgotten when nobody was known to hold": {Tracker{KernelCounts: true}, []step{
 			holder("a"), see(sight(Began, 9)), see(sight(Closed, 9, over)), adrift, see(sight(Gone, 9, over, counted)), holder("b")},
 			[]string{"end web 9 1-2 fin 300/2000 taken over"}},
-		"given away, the heir's to write": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), holder("b"), see(sight(Gone, 9))}, nil},
+		"given away, the heir's to write": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), holder("b"), see(sight(Gone, 9))},
+			[]string{"start web 9 1-1  taken over"}},
 		"given away unanswered, which no heir knows": {Tracker{}, []step{holder("a"), see(sight(Began, 9, silent)), holder("b"), see(sight(Gone, 9, silent))},
-			[]string{"end web 9 1-3 moved taken over unanswered"}},
+			[]string{"end web 9 1-2 moved taken over unanswered"}},
+		"unanswered, its event read after the VIP has left": {Tracker{}, []step{holder("a"), holder("b"), see(sight(Began, 9, silent)), {stop: true}},
+			[]string{"end web 9 ?-3 moved taken over unanswered"}},
 		"given away, the heir's to write although it is forgotten here": {Tracker{}, []step{
-			holder("a"), see(sight(Began, 9)), holder("b"), see(sight(Gone, 9, expired))}, nil},
+			holder("a"), see(sight(Began, 9)), holder("b"), see(sight(Gone, 9, expired))}, []string{"start web 9 1-1  taken over"}},
 		"ended when nobody was known to hold, and another did": {Tracker{}, []step{
 			holder("a"), see(sight(Began, 9)), adrift, see(sight(Gone, 9, expired)), holder("b")}, nil},
 		"ended when nobody was known to hold, unanswered, and another did": {Tracker{}, []step{
@@ -219,7 +222,7 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 			[]string{"end web 9 1-4 timeout"}},
 		"given away when it had closed": {Tracker{KernelCounts: true}, []step{
 			holder("a"), see(sight(Began, 9)), see(sight(Closed, 9, over)), holder("b"), see(sight(Gone, 9, over, counted))},
-			[]string{"end web 9 1-2 fin 300/2000 taken over"}},
+			[]string{"start web 9 1-1  taken over", "end web 9 1-2 fin 300/2000 taken over"}},
 		"the beginning was lost": {Tracker{}, []step{holder("a"), see(sight(Closed, 9, over)), see(sight(Gone, 9, over, expired))},
 			[]string{"end web 9 ?-1 fin taken over"}},
 		"all but the end was lost": {Tracker{}, []step{holder("a"), see(sight(Gone, 9, over, expired))},
@@ -236,10 +239,11 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 			[]string{"end web 9 ?-1 fin taken over"}},
 		"the gateway stops and nobody takes over": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), see(sight(Began, 8)), {stop: true}},
 			[]string{"end web 9 1-3 stopped unanswered", "end web 8 2-3 stopped unanswered"}},
-		"the gateway stops, the heir has them": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), holder("b"), {stop: true}}, nil},
+		"the gateway stops, the heir has them": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), holder("b"), {stop: true}},
+			[]string{"start web 9 1-1  taken over"}},
 		"the gateway stops before the counters are known": {Tracker{KernelCounts: true}, []step{
 			holder("a"), see(sight(Began, 9)), see(sight(Closed, 9, over)), holder("b"), {stop: true}},
-			[]string{"end web 9 1-2 fin taken over"}},
+			[]string{"start web 9 1-1  taken over", "end web 9 1-2 fin taken over"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if got := told(t, c.tracker, c.steps...); fmt.Sprint(got) != fmt.Sprint(c.want) {

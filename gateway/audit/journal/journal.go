@@ -68,16 +68,21 @@ type Journal struct {
 	// them, each of those parts can be read alone. It may be nil.
 	Preface func(now time.Time) []audit.Record
 
-	cfg        Config
-	checkpoint checkpoint
-	crashed    bool // the last run has lost records, which no LostEvent reports yet
-	prefaceDue bool
-	file       *os.File
-	size       int64
-	day        string // the day of the file's records
-	buf        []byte
-	n          int    // lines in buf
-	unreported uint64 // lost lines that no LostEvent reports yet
+	cfg          Config
+	checkpoint   checkpoint
+	crashed      bool      // the last run has lost records, which no LostEvent reports yet
+	began        time.Time // see Begin
+	lines        uint64    // written in this run
+	prefaceDue   bool
+	numberDue    bool // the next line gets its number, audit.Record.Line
+	listingDue   bool // see TakeListingDue
+	starts, ends int  // the start and end records in the current file
+	file         *os.File
+	size         int64
+	day          string // the day of the file's records
+	buf          []byte
+	n            int    // lines in buf
+	unreported   uint64 // lost lines that no LostEvent reports yet
 
 	mu    sync.Mutex
 	state State
@@ -114,9 +119,22 @@ func (j *Journal) State() State {
 func (j *Journal) Add(r *audit.Record, now time.Time) {
 	j.buf = r.Append(j.buf)
 	j.n++
+	if r.Event == audit.StartEvent {
+		j.starts++
+	} else {
+		j.ends++
+	}
 	if len(j.buf) >= flushBytes {
 		j.Flush(now)
 	}
+}
+
+// TakeListingDue reports whether a file or a day has begun since the last call. The caller then adds the start records of the
+// open connections again, because the files that have them may be deleted.
+func (j *Journal) TakeListingDue() bool {
+	due := j.listingDue
+	j.listingDue = false
+	return due
 }
 
 // Flush writes the buffered records; those that cannot be written are lost. Once a day it removes the files that are
@@ -124,6 +142,11 @@ func (j *Journal) Add(r *audit.Record, now time.Time) {
 func (j *Journal) Flush(now time.Time) {
 	j.setBusySince(now)
 	defer j.setBusySince(time.Time{})
+	if j.file != nil && !j.intact() {
+		j.Close()
+		j.prefaceDue = true
+		j.listingDue = true
+	}
 	// Return early if there is nothing to do: no record, loss or preface waits, and no daily rotation is due. None is due if the
 	// file is already today's, or if there is no file yet.
 	if j.complete() && !j.prefaceDue && (j.day == day(now) || j.day == "" && !j.exists()) {
@@ -162,7 +185,9 @@ func (j *Journal) setBusySince(since time.Time) {
 // writeLossAndPreface writes the journal's own records: a LostEvent for unreported losses, and then the preface if it is due. A
 // search treats the line before a LostEvent as the beginning of the gap, so the LostEvent comes first.
 func (j *Journal) writeLossAndPreface(now time.Time) (lines int, err error) {
-	if j.crashed || j.unreported > 0 {
+	j.numberDue = j.numberDue || j.prefaceDue
+	unreported := j.unreported > 0
+	if j.crashed || unreported {
 		r := audit.Record{Time: now, Event: audit.LostEvent, Gateway: j.cfg.Gateway, Lost: &j.unreported, Cause: "they could not be written"}
 		if j.crashed {
 			r.Lost, r.Cause = nil, "the gateway ended before it had written them"
@@ -171,6 +196,7 @@ func (j *Journal) writeLossAndPreface(now time.Time) (lines int, err error) {
 			return 0, err
 		}
 		j.crashed, j.unreported = false, 0
+		j.listingDue = j.listingDue || unreported // the lost lines may include start records
 	}
 	var preface []byte
 	if j.prefaceDue && j.Preface != nil {
@@ -188,6 +214,14 @@ func (j *Journal) write(b []byte) (lines int, err error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
+	if j.numberDue {
+		end := bytes.IndexByte(b, '\n') + 1
+		b = append(audit.Numbered(bytes.Clone(b[:end]), j.began, j.lines+1), b[end:]...)
+	}
+	defer func() {
+		j.lines += uint64(lines)
+		j.numberDue = j.numberDue && lines == 0
+	}()
 	if j.cfg.Path == Stdout {
 		n, err := os.Stdout.Write(b)
 		return bytes.Count(b[:n], []byte("\n")), err
@@ -201,14 +235,15 @@ func (j *Journal) write(b []byte) (lines int, err error) {
 	return bytes.Count(b[:whole], []byte("\n")), err
 }
 
-// prepare makes sure that the open file is the one at the path, is today's, and has room for more bytes.
+// prepare makes sure that a file is open, is today's, and has room for more bytes.
 func (j *Journal) prepare(more int64, now time.Time) error {
 	if j.cfg.Path == Stdout {
-		j.prefaceDue, j.day = j.prefaceDue || j.day != day(now), day(now)
+		if j.day != day(now) {
+			j.day = day(now)
+			j.prefaceDue = true
+			j.listingDue = true
+		}
 		return nil
-	}
-	if j.file != nil && !j.stillAtPath() { // moved or removed by somebody
-		j.Close()
 	}
 	if j.file == nil {
 		if err := j.open(now); err != nil {
@@ -218,6 +253,9 @@ func (j *Journal) prepare(more int64, now time.Time) error {
 	today := day(now)
 	var err error
 	if j.size > 0 && (j.size+more > j.cfg.KeepBytes/filesPerKeep || j.day != today) {
+		// If the listing has taken most of a full file, another one would only push out the records of ended connections.
+		j.listingDue = j.listingDue || j.day != today || j.starts <= 2*j.ends
+		j.starts, j.ends = 0, 0
 		err = j.rotate(now)
 	} else if j.day != today {
 		err = prune(j.cfg, now)
@@ -239,10 +277,11 @@ func (j *Journal) exists() bool {
 	return err == nil
 }
 
-func (j *Journal) stillAtPath() bool {
+// intact reports whether nobody has moved, removed or truncated the open file.
+func (j *Journal) intact() bool {
 	here, err := j.file.Stat()
 	there, err2 := os.Stat(j.cfg.Path)
-	return err == nil && err2 == nil && os.SameFile(here, there)
+	return err == nil && err2 == nil && os.SameFile(here, there) && there.Size() >= j.size
 }
 
 func (j *Journal) open(now time.Time) error {

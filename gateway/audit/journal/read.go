@@ -41,7 +41,7 @@ type Reading struct {
 func (g *Reading) ReadJournal(path string, each func(*audit.Record, string)) error {
 	// The checkpoint file says up to when the journal is complete. Read it first: the files only grow, so they then have at
 	// least the records that it promises.
-	completeUntil, _ := checkpointOf(path).read()
+	progress, _ := checkpointOf(path).read()
 	// Open the current file before listing the rotated ones. If it is rotated in between, it is then seen twice, and not missed.
 	// The current file may be a pipe, such as a shell makes for <(COMMAND).
 	current, err := os.Open(path)
@@ -78,7 +78,7 @@ func (g *Reading) ReadJournal(path string, each func(*audit.Record, string)) err
 	if current != nil {
 		read(current, path)
 	}
-	g.History.EndLog(s.gateway, completeUntil)
+	g.History.EndLog(s.gateway, progress)
 	return errors.Join(errs...)
 }
 

@@ -13,13 +13,16 @@ import (
 // recorder's queue of conntrack events was full.
 const causeQueueFull = "more connections than were written down in time"
 
+// causeEventsOff is the Cause while the kernel reports no new connection.
+const causeEventsOff = "net.netfilter.nf_conntrack_events was 0"
+
 // compare lets the audit log catch up after conntrack events were dropped, or after a route has become audited. It compares the
 // open connections that a.tracker knows with a dump of conntrack, and appends the missing records to out. A connection that began
 // and ended while events were dropped cannot be recovered. compare only counts those, in a LostEvent.
 func (a *Recorder) compare(ctx context.Context, out []audit.Record, drainBuffer *[]item) []audit.Record {
 	// gap says why the comparison is needed:
 	//   - droppedStarts: the queue has dropped this many events of new connections.
-	//   - overrun: the kernel has dropped an unknown number of events.
+	//   - overrun: the kernel has dropped an unknown number of events, or with eventsOff has sent none.
 	//   - newRoutes: a route has become audited.
 	gap := a.queue.takeGaps()
 	d := a.directory.Load() // the routes and pods that records refer to
@@ -56,6 +59,8 @@ func (a *Recorder) compare(ctx context.Context, out []audit.Record, drainBuffer 
 	}
 	r := audit.Record{Time: time.Now(), Event: audit.LostEvent, Gateway: a.cfg.Gateway, Cause: "the kernel told more than was read"}
 	switch {
+	case gap.eventsOff:
+		r.Cause = causeEventsOff
 	case gap.overrun: // the number of lost connections is unknown
 	case gap.newRoutes: // unknown too, because the discoveries include older connections
 		r.Cause = causeQueueFull

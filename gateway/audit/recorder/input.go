@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/datapath/flows"
 	"github.com/sallyport/sallyport/gateway/audit"
 	"github.com/sallyport/sallyport/snat"
 )
@@ -54,6 +55,7 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 		ID: e.ID(), VIP: a.cfg.Anchors.VIP(e.VIP()), Route: snat.RouteOf(e.Mark), Replied: e.Status&conntrack.SeenReply != 0,
 		Over: e.Over(), Reset: e.WasReset(), Callback: e.Callback(),
 	}
+	obs.Local = ev.Kind != conntrack.Destroyed && !replicated(ev)
 	if obs.Callback { // if the partner has opened the connection, the two directions are swapped
 		fromPod, fromPartner = fromPartner, fromPod
 		sent, received = received, sent
@@ -75,10 +77,22 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 		obs.Sent, obs.Received = audit.Traffic(sent), audit.Traffic(received)
 	case obs.Over: // TCP has closed the connection, but its entry still exists
 		obs.Kind = audit.Closed
+	case ev.ByThisProcess, fromPod.Protocol == unix.IPPROTO_TCP && (obs.Local || e.TCPState > conntrack.TCPEstablished):
+		return obs, false // new timeouts and TCP's other states would only fill the queue
+	case obs.Replied:
+		obs.Kind = audit.Answered
 	default:
 		return obs, false
 	}
 	return obs, true
+}
+
+// replicated reports whether other gateways have the connection: it is a copy itself, or replication sends it.
+func replicated(ev *conntrack.Event) bool {
+	scope := conntrack.Scope{VIP: ev.Entry.VIP(), Zone: ev.Entry.Zone}
+	_, inSnapshots := scope.Flow(&ev.Entry)
+	change, streamed := scope.Change(ev)
+	return inSnapshots || (streamed && change.Op == flows.Put) || (ev.Kind == conntrack.New && ev.ByThisProcess)
 }
 
 // SetHolder records who holds a VIP.

@@ -45,11 +45,15 @@ type gaps struct {
 	droppedStarts uint64 // how many observations of new connections were dropped since the last comparison
 	dropped       bool   // an event was dropped, by this queue or by the kernel
 	overrun       bool   // the kernel dropped events
+	eventsOff     bool   // the kernel sent no events for new connections
 	newRoutes     bool   // a route has become audited, and its existing connections must be looked up
 }
 
 func (g gaps) merge(o gaps) gaps {
-	return gaps{g.droppedStarts + o.droppedStarts, g.dropped || o.dropped, g.overrun || o.overrun, g.newRoutes || o.newRoutes}
+	return gaps{
+		g.droppedStarts + o.droppedStarts, g.dropped || o.dropped, g.overrun || o.overrun,
+		g.eventsOff || o.eventsOff, g.newRoutes || o.newRoutes,
+	}
 }
 
 // put appends an item, or drops an observation if the queue is full. The caller must have locked q.mu.

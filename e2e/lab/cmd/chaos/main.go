@@ -160,6 +160,7 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	f.StringVar(&o.From, "from", "", "with --healthy, the sallyport program of an earlier release, from which the run upgrades first")
 	f.BoolVar(&o.Lasting, "lasting", false, "faults that stay, on a site that the seed draws")
 	f.BoolVar(&o.Contained, "contained", false, "one lasting fault of one tenant, which must harm nothing else")
+	f.BoolVar(&o.Audit, "audit", false, "compare the audit log with a capture at the partner; an even seed has no crash")
 	f.BoolVar(&o.Groups, "groups", false, "five gateways in two groups, and faults of labels and groups; also with --lasting or --contained")
 	f.BoolVar(&o.Conditions, "conditions", false, "with --lasting, run an API server and judge the routes' conditions; run it in the checkout")
 	f.BoolVar(&o.Outages, "outages", false, "with --lasting, give each fault in turn to all gateways at once")
@@ -179,6 +180,9 @@ Needs root; leaves nothing behind but its report of a violation.`,
 	}
 	for _, other := range []string{"healthy", "lasting", "contained", "edits", "groups", "routed", "memory-pressure", "timing", "first"} {
 		c.MarkFlagsMutuallyExclusive("leaks", other)
+	}
+	for _, other := range []string{"healthy", "lasting", "contained", "edits", "leaks", "groups"} {
+		c.MarkFlagsMutuallyExclusive("audit", other)
 	}
 	c.MarkFlagsMutuallyExclusive("edits", "routed")
 	c.MarkFlagsMutuallyExclusive("edits", "first")
