@@ -29,6 +29,7 @@ linters:
           files:
             - "**/cluster/*.go"
             - "**/cluster/allowlist/*.go"
+            - "**/cluster/preview/*.go"
             - "**/datapath/flows/*.go"
             - "**/datapath/rootonly/*.go"
             - "**/datapath/steer/*.go"
@@ -121,7 +122,7 @@ linters:
     generated: lax
     presets: [std-error-handling]
     rules:
-      - path-except: ^(agent/sweep/verdict|cluster|cluster/allowlist|datapath/flows|datapath/rootonly|datapath/steer|datapath/tunnel|election|gateway/audit|host/dnscache|host/doctor|host/status|host/status/conditions|host/trace|internal/netfilter|proxy|snat|vip)/[^/]+\.go$
+      - path-except: ^(agent/sweep/verdict|cluster|cluster/allowlist|cluster/preview|datapath/flows|datapath/rootonly|datapath/steer|datapath/tunnel|election|gateway/audit|host/dnscache|host/doctor|host/status|host/status/conditions|host/trace|internal/netfilter|proxy|snat|vip)/[^/]+\.go$
         text: pure packages
         linters: [forbidigo]
       # The shared watchers, and the code that needs the content of each event.

@@ -61,7 +61,7 @@ type rankedTarget struct {
 func rankedTargets(plan Plan, routes []int, value func(PlannedRoute) uint32) (all []rankedTarget) {
 	for _, r := range routes {
 		all = slices.Grow(all, len(plan.Routes[r].Destinations))
-		for i, t := range targetsOf(plan.Routes[r].Destinations, value(plan.Routes[r])) {
+		for i, t := range Targets(plan.Routes[r].Destinations, value(plan.Routes[r])) {
 			all = append(all, rankedTarget{t, r, i})
 		}
 	}
@@ -87,7 +87,8 @@ type sliceID struct {
 // every listed one, whose tier is 0.
 const impliedTier = 1
 
-func targetsOf(destinations []Destination, value uint32) []netfilter.Target {
+// Targets converts destinations to the form for netfilter.Flatten, each with the value.
+func Targets(destinations []Destination, value uint32) []netfilter.Target {
 	targets := make([]netfilter.Target, 0, len(destinations))
 	for _, d := range destinations {
 		t := netfilter.Target{CIDR: d.CIDR, Except: d.Except, Value: value}

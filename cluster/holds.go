@@ -139,7 +139,7 @@ func destinationsOf(plan Plan, applies func(*PlannedRoute) bool) netfilter.Class
 	c := netfilter.Classifier{Except: plan.Excluded}
 	for i := range plan.Routes {
 		if r := &plan.Routes[i]; applies(r) {
-			c.DefaultTargets = append(c.DefaultTargets, targetsOf(r.Destinations, Matched)...)
+			c.DefaultTargets = append(c.DefaultTargets, Targets(r.Destinations, Matched)...)
 		}
 	}
 	return c

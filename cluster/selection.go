@@ -139,6 +139,18 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 	return s
 }
 
+// RoutesOfPods returns for each of s.Pods its routes, as indexes into the Routes of the Snapshot's Plan. Unlike the Plan, it
+// also has the pods without an address.
+func (s Snapshot) RoutesOfPods() [][]int {
+	var found problems
+	sel := newSelection(byPrecedence(s.resolved(), &found), s.Namespaces, &found)
+	routes := make([][]int, len(s.Pods))
+	for i := range s.Pods {
+		routes[i] = sel.class(&s.Pods[i]).all
+	}
+	return routes
+}
+
 func (s *selection) addNamespace(n Namespace) {
 	if other := s.namespaces[n.Name]; other != nil {
 		s.found.add(namespaceObject(n.Name), "", ObjectDuplicated,

@@ -68,7 +68,7 @@ last minute. The answer ends with the gaps.`,
 				return err
 			}
 			// Search a cluster if a flag for one is given, or if kubectl runs the command without a LOG.
-			inCluster := slices.ContainsFunc([]string{"kubeconfig", "context", "namespace", "selector"}, given) || isKubectlPlugin() && len(logs) == 0
+			inCluster := namesCluster(flags, given) || isKubectlPlugin() && len(logs) == 0
 			// Plain hosts, remote or local, get the default path.
 			if len(logs) == 0 && (given("http") || !inCluster) {
 				logs = []string{auditLogIn(stateDir)}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"net/netip"
 	"os"
@@ -25,8 +24,8 @@ import (
 
 // clusterAccess holds the flags for reaching a cluster's gateways and agents from outside.
 type clusterAccess struct {
-	kubeconfig, context string
-	survey              survey.Config
+	kubectl kubectlFlags
+	survey  survey.Config
 }
 
 // clusterStatusFlags holds the flags that status takes for a cluster.
@@ -42,8 +41,7 @@ func (c *clusterStatusFlags) register(f *pflag.FlagSet) {
 }
 
 func (c *clusterAccess) register(f *pflag.FlagSet) {
-	f.StringVar(&c.kubeconfig, "kubeconfig", "", "kubeconfig file of the cluster to query; default: the same as kubectl's")
-	f.StringVar(&c.context, "context", "", "kubeconfig context; default: the current context")
+	c.kubectl.register(f)
 	f.StringVarP(&c.survey.Namespace, "namespace", "n", "", "namespace of the Helm release; default: the one recorded on the CRD")
 	f.StringVar(&c.survey.Selector, "selector", "app.kubernetes.io/name=sallyport", "label selector of Sallyport's pods")
 	f.DurationVar(&c.survey.Timeout, "timeout", 5*time.Second, "timeout for each pod's answer")
@@ -56,12 +54,12 @@ func isKubectlPlugin() bool {
 
 // selectsCluster reports whether a flag was given that selects a cluster.
 func (c *clusterAccess) selectsCluster(f *pflag.FlagSet) bool {
-	return slices.ContainsFunc([]string{"kubeconfig", "context", "namespace", "selector"}, f.Changed)
+	return namesCluster(f, f.Changed)
 }
 
 // connect returns a client for the API server, and a forwarder that reaches pods through it.
 func (c *clusterAccess) connect(command string) (*kube.Client, *kube.Forwarder, error) {
-	client, err := kube.ConnectLikeKubectl(c.kubeconfig, c.context, "sallyport-"+command+"/"+version(), slog.New(slog.DiscardHandler))
+	client, err := c.kubectl.client(command)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -46,7 +45,7 @@ func (o *controlFlags) register(f *pflag.FlagSet, whom string) {
 // variables, because on a gateway's host they may be meant for the gateway.
 func (o *controlFlags) inCluster(f *pflag.FlagSet) bool {
 	given := func(name string) bool { return onCommandLine(f, name) }
-	return slices.ContainsFunc([]string{"kubeconfig", "context", "namespace", "selector"}, given) || (isKubectlPlugin() && !f.Changed("http"))
+	return namesCluster(f, given) || (isKubectlPlugin() && !f.Changed("http"))
 }
 
 // send POSTs the query to the path that has the command's name, and decodes the response into result. In a cluster, choose

@@ -44,7 +44,7 @@ func flagTable(commands map[string]*cobra.Command, of []string) string {
 			return slices.Contains(group, of[0]) && shared(commands, group, f.Name)
 		})
 		ofGateway := strings.HasPrefix(f.Usage, "with --preflight: ") && f.Name != "vip" // the page has them for the gateway
-		if f.Name == "help" || f.Hidden || ofGateway || inGroup != (len(of) > 1) {
+		if f.Name == "help" || f.Hidden || isOfKubectl(f) || ofGateway || inGroup != (len(of) > 1) {
 			return
 		}
 		value := "`" + f.DefValue + "`"

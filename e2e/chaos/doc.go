@@ -67,6 +67,7 @@
 //   - A connection whose source stays the same gets an error, or pauses.
 //   - A connection has neither an answer nor an error 20 seconds after an edit.
 //   - A connection keeps its VIP for 40 seconds after its pod is no longer selected.
+//   - A new connection's source differs from what the preview of `check --cluster` says, given the hostnames' addresses.
 //   - After the last edit, sources or status differ from those of a new installation with the same routes.
 //   - At the end, a new pod connects at once from a reused address, while the standbys' views are late. A handover then breaks
 //     one of its connections.

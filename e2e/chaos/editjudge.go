@@ -41,13 +41,17 @@ func (r *editsRun) followed(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, editEndsWithin/4) // a busy machine needs seconds for all lines
 	defer cancel()
 	errs := make([]error, len(r.lines))
+	r.seen = make([]netip.Addr, len(r.lines))
 	var calls sync.WaitGroup
 	for i, l := range r.lines {
 		calls.Go(func() {
 			c := &call{line: l, habit: hangsUp, began: time.Now()}
 			if err := c.talk(ctx, r.world.Lab, 0); err != nil {
 				errs[i] = fmt.Errorf("%s: %w", c, err)
-			} else if got, want := c.state().sources[0], l.wantedVIP(r.setup); r.vipOf(got) != want {
+				return
+			}
+			got, want := c.state().sources[0], l.wantedVIP(r.setup)
+			if r.seen[i] = r.vipOf(got); r.seen[i] != want {
 				errs[i] = fmt.Errorf("%s has the source %s, and its VIP is %v", c, got, want)
 			}
 		})

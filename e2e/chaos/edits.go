@@ -40,9 +40,10 @@ type editsRun struct {
 	server  server
 	lines   []line
 	setup   Setup
-	dirs    []string  // the manifests of each gateway, and then of each agent
-	kept    [][]*call // by chapter
-	port    int       // of the last kept connection
+	seen    []netip.Addr // the VIP of each line's last new connection; zero for the node's IP
+	dirs    []string     // the manifests of each gateway, and then of each agent
+	kept    [][]*call    // by chapter
+	port    int          // of the last kept connection
 	clients sync.WaitGroup
 }
 
@@ -271,6 +272,10 @@ func (r *editsRun) live(ctx context.Context, c Chapter) error {
 	if err := r.world.await(ctx, editEndsWithin, func() error { return noneHangs(opened, began) }); err != nil {
 		return fmt.Errorf("before the edit: %w", err)
 	}
+	comparePreview, err := r.beginPreview()
+	if err != nil {
+		return err
+	}
 	var connects []*call
 	connecting, stop := context.WithCancel(ctx)
 	var connector sync.WaitGroup
@@ -279,7 +284,6 @@ func (r *editsRun) live(ctx context.Context, c Chapter) error {
 			connects = append(connects, r.dial(ctx, r.lines[n%len(r.lines)], hangsUp))
 		}
 	})
-	var err error
 	for _, e := range c.Edits {
 		err = errors.Join(err, r.edit(ctx, e))
 		setups = append(setups, e.After)
@@ -289,6 +293,9 @@ func (r *editsRun) live(ctx context.Context, c Chapter) error {
 	stop()
 	connector.Wait()
 	if err != nil {
+		return err
+	}
+	if err := comparePreview(); err != nil {
 		return err
 	}
 	woken := time.Now()

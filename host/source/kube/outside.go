@@ -21,9 +21,16 @@ import (
 // ConnectLikeKubectl returns a client for a command that runs outside the cluster. It finds the API server as kubectl does: in
 // the given kubeconfig file, else in KUBECONFIG, else in ~/.kube/config. An empty context means the current one.
 func ConnectLikeKubectl(kubeconfig, context, userAgent string, log *slog.Logger) (*Client, error) {
+	return ConnectWithOverrides(kubeconfig, &clientcmd.ConfigOverrides{CurrentContext: context}, userAgent, log)
+}
+
+// ConnectWithOverrides is ConnectLikeKubectl with all of kubectl's flags, such as --as.
+func ConnectWithOverrides(
+	kubeconfig string, overrides *clientcmd.ConfigOverrides, userAgent string, log *slog.Logger,
+) (*Client, error) {
 	rules := clientcmd.NewDefaultClientConfigLoadingRules()
 	rules.ExplicitPath = kubeconfig
-	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, &clientcmd.ConfigOverrides{CurrentContext: context})
+	loader := clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
 	config, err := loader.ClientConfig()
 	if err != nil {
 		return nil, fmt.Errorf("load the kubeconfig: %w: give --kubeconfig FILE and --context NAME", err)

@@ -88,6 +88,9 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	checked := Checked{Notes: notes, Objects: len(snap.Routes) + len(snap.Pods) + len(snap.Namespaces) + len(snap.Nodes) + len(snap.Services)}
 	r.locate(checked.Notes)
 	r.locate(readProblems)
+	r.excuseUnbuilt(readProblems)
+	r.excuseUnbuilt(found)
+	checked.Notes = append(r.unbuilt(), checked.Notes...)
 	for _, p := range slices.Concat(endpointSlicesLast(cluster.SortProblems(readProblems)), cluster.SortProblems(found)) {
 		if p.Note {
 			checked.Notes = append(checked.Notes, p)

@@ -52,9 +52,14 @@ func (p *parser) maySkip(d *document) bool {
 func (p *parser) noteTemplate(d *document) {
 	if !p.template {
 		p.template = true
-		p.problems = append(p.problems, cluster.TemplateNotChecked.On(cluster.Object{Name: p.path},
-			"not checked, because {{ or ${ makes it a template: render it, and check the result").In(p.path, d.line).AsNote(true))
+		p.problems = append(p.problems,
+			unchecked(p.path, d.line, "not checked, because {{ or ${ makes it a template: render it, and check the result"))
 	}
+}
+
+// unchecked returns the note about a file that another tool must finish first.
+func unchecked(file string, line int, message string) cluster.Problem {
+	return cluster.TemplateNotChecked.On(cluster.Object{Name: file}, message).In(file, line).AsNote(true)
 }
 
 // isUnrendered reports whether the text has template actions, or variables for Flux to substitute.

@@ -23,16 +23,32 @@ func Load(paths ...string) (cluster.Snapshot, error) {
 	return r.snapshot(), nil
 }
 
+// LoadFinished is like Load, for manifests that are applied as they are. It also reads Stdin. A template or a kustomization that
+// is not built is a Problem.
+func LoadFinished(paths []string, stdin io.Reader) (cluster.Snapshot, error) {
+	r, err := load(paths, stdin)
+	if err != nil {
+		return cluster.Snapshot{}, err
+	}
+	s := r.snapshot()
+	harmless := func(p cluster.Problem) bool { return p.Note && p.Reason != cluster.Unreadable }
+	s.Problems = append(r.unbuilt(), slices.DeleteFunc(s.Problems, harmless)...)
+	return s, nil
+}
+
 // loaded is the result of reading files once. It keeps their texts to find the lines of problems.
 type loaded struct {
 	*store                    // the objects of every file
 	intern  objects.Intern    // lets objects share equal strings and labels
 	texts   map[string][]byte // by file
 	sources map[string]string // by file: its --source directory, if it is in one
+
+	kustomized kustomized
 }
 
 func load(paths []string, stdin io.Reader) (loaded, error) {
 	r := loaded{store: newStore(), intern: objects.NewIntern(), texts: map[string][]byte{}, sources: map[string]string{}}
+	r.kustomized = kustomized{map[string]bool{}, map[string]edit{}, map[string][]string{}}
 	var errs []error
 	addNamed := func(name string, text []byte, err error) {
 		if errs = append(errs, err); err == nil {
@@ -83,8 +99,9 @@ func (r loaded) readFolder(dir string) error {
 		for _, p := range deadLinks {
 			r.put(p.File, contents{problems: []cluster.Problem{p}})
 		}
+	} else {
+		r.kustomized.add(files)
 	}
-	isPatch := patches(files) // Kustomize patches, which have only parts of objects
 	for _, file := range files {
 		switch {
 		case isSource:
@@ -92,7 +109,7 @@ func (r loaded) readFolder(dir string) error {
 			if filepath.Dir(file) != dir { // the first loop has read the others
 				r.read(sourceFolder, file)
 			}
-		case isPatch[file]:
+		case r.kustomized.isPatch[file]:
 			r.remove(file)
 		default:
 			r.read(checkedFolder, file)

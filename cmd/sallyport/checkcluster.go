@@ -1,0 +1,196 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/cluster/preview"
+	"github.com/sallyport/sallyport/cmd/sallyport/survey"
+	"github.com/sallyport/sallyport/host/source/kube"
+	"github.com/sallyport/sallyport/host/source/manifest"
+	"github.com/sallyport/sallyport/vip"
+)
+
+// previewFlags are the flags of "sallyport check --cluster", which previews a change against a cluster's live objects.
+type previewFlags struct {
+	enabled   bool
+	deletions []string
+	output    string
+	access    clusterAccess
+}
+
+func (p *previewFlags) register(f *pflag.FlagSet) {
+	f.BoolVar(&p.enabled, "cluster", false, "preview what applying the manifests would do to the cluster's pods")
+	f.StringArrayVar(&p.deletions, "delete", nil,
+		"with --cluster: preview the deletion of egressroute/NAME, or of a file's objects (repeatable)")
+	f.StringVarP(&p.output, "output", "o", "text", "with --cluster: text or json")
+	p.access.register(f)
+	f.Lookup("namespace").Usage = "with --cluster: your team's namespace, and that of workloads without one; default: the context's"
+	f.Lookup("timeout").Usage = "with --cluster: timeout for each gateway's answer"
+}
+
+// previewAnswer is the output of the command.
+type previewAnswer struct {
+	preview.Result
+	Harmful bool `json:"harmful"`
+	// OnlyNamespaces is set if the account may not list all pods. The answer then has only the pods of these namespaces.
+	OnlyNamespaces []string `json:"onlyNamespaces,omitempty"`
+	Notes          []string `json:"notes"`
+}
+
+// run previews the change. vips are the values of --vip. resolve is nil if no hostname may be resolved.
+func (p *previewFlags) run(cmd *cobra.Command, paths, vips []string, resolve resolveFunc) error {
+	if p.output != "text" && p.output != "json" {
+		return fmt.Errorf("--output %s: choose text or json", p.output)
+	}
+	applied, err := manifest.LoadFinished(paths, cmd.InOrStdin())
+	deleted, deletedErr := p.deleted(cmd)
+	if err := errors.Join(err, deletedErr); err != nil {
+		return err
+	}
+	if invalid := slices.Concat(applied.Problems, deleted.Problems); len(invalid) > 0 {
+		nothing := cluster.Snapshot{}
+		return p.finish(cmd, previewAnswer{
+			Result: preview.Compare(nothing, cluster.Snapshot{Problems: invalid}, nil), Notes: []string{notPreviewed},
+		})
+	}
+	client, forwarder, err := p.access.connect("check")
+	if err != nil {
+		return incompleteError{err}
+	}
+	own := cmp.Or(p.access.survey.Namespace, client.Namespace())
+	for _, pods := range [][]cluster.Pod{applied.Pods, deleted.Pods} {
+		for i := range pods {
+			pods[i].Namespace = cmp.Or(pods[i].Namespace, own)
+		}
+	}
+
+	var gateways survey.Settings
+	var gatewaysErr error
+	var asking sync.WaitGroup
+	config := p.access.survey
+	config.Namespace = "" // the release's
+	asking.Go(func() { gateways, gatewaysErr = survey.FetchSettings(cmd.Context(), config, client, forwarder) })
+	live, err := client.Live(cmd.Context(), func(routes []cluster.Route) []string {
+		return append(namespacesOf(applied, routes), append(namespacesOf(deleted, routes), own)...)
+	})
+	if asking.Wait(); err != nil {
+		return incompleteError{err}
+	}
+	if vips != nil {
+		gateways.VIPs = vips
+	}
+	a, err := compareWithLive(live, gateways, applied, deleted, resolve)
+	if err != nil {
+		return err
+	}
+	if gatewaysErr != nil && vips == nil {
+		a.Notes = append(a.Notes,
+			"the gateways' pods cannot be read, so every VIP is assumed to exist: give the gateways' VIPs with --vip")
+	}
+	return p.finish(cmd, a)
+}
+
+// deleted returns the objects of --delete.
+func (p *previewFlags) deleted(cmd *cobra.Command) (cluster.Snapshot, error) {
+	var files []string
+	var routes []cluster.Route
+	for _, what := range p.deletions {
+		if kind, name, _ := strings.Cut(what, "/"); strings.EqualFold(kind, "egressroute") && name != "" {
+			routes = append(routes, cluster.Route{Name: name})
+		} else {
+			files = append(files, what)
+		}
+	}
+	s, err := manifest.LoadFinished(files, cmd.InOrStdin())
+	if err != nil {
+		return s, fmt.Errorf("--delete: %w: give egressroute/NAME, or a file", err)
+	}
+	return s.WithMissing(cluster.Snapshot{Routes: routes}), nil
+}
+
+// namespacesOf returns the namespaces that the manifests name, and those that their routes name now or in the cluster.
+func namespacesOf(manifests cluster.Snapshot, live []cluster.Route) (names []string) {
+	for _, n := range manifests.Namespaces {
+		names = append(names, n.Name)
+	}
+	for _, p := range manifests.Pods {
+		names = append(names, p.Namespace)
+	}
+	for _, r := range slices.Concat(manifests.Routes, live) {
+		if !slices.ContainsFunc(manifests.Routes, func(changed cluster.Route) bool { return changed.Name == r.Name }) {
+			continue
+		}
+		if name := r.NamespaceSelector.MatchLabels[corev1.LabelMetadataName]; name != "" {
+			names = append(names, name)
+		}
+		for _, e := range r.NamespaceSelector.Expressions {
+			if e.Key == corev1.LabelMetadataName && e.Operator == cluster.In {
+				names = append(names, e.Values...)
+			}
+		}
+	}
+	return names
+}
+
+// compareWithLive builds the plans with and without the change, as gateways with these settings would.
+func compareWithLive(
+	live *kube.Live, gateways survey.Settings, applied, deleted cluster.Snapshot, resolve resolveFunc,
+) (previewAnswer, error) {
+	vips, err := vip.ParseAll(gateways.VIPs)
+	if err != nil {
+		return previewAnswer{}, err
+	}
+	var addrs []netip.Addr
+	for _, v := range vips {
+		addrs = append(addrs, v.Addr)
+	}
+	live.Internal, live.PodPool, live.VIPZones = gateways.Internal, gateways.PodPool, vip.Zones(vips)
+	live.Names = withResolved(gateways.Names, slices.Concat(applied.Routes, live.Routes), resolve)
+	after, err := live.Edit(applied, deleted)
+	if err != nil {
+		return previewAnswer{}, err
+	}
+	a := previewAnswer{
+		Result:         preview.Compare(live.WithBlocks(vip.Blocks(vips)), after.WithBlocks(vip.Blocks(vips)), addrs),
+		OnlyNamespaces: live.OnlyNamespaces, Notes: append([]string{}, live.Unknown...),
+	}
+	a.Problems = slices.DeleteFunc(a.Problems, func(p cluster.Problem) bool {
+		return live.Nodes == nil && p.Reason == cluster.UnknownNode
+	})
+	// An account that does not see all pods cannot know that an exclusive route blocks none.
+	a.Harmful = a.Result.Harmful() || (live.OnlyNamespaces != nil && len(a.Exclusive) > 0)
+	if len(deleted.Routes) > 0 {
+		a.Notes = append(a.Notes,
+			fmt.Sprintf("a deleted route that fails closed first blocks its destinations for %s", cluster.DeletedRouteBlocksFor))
+	}
+	if len(applied.Services)+len(deleted.Services) > 0 {
+		a.Notes = append(a.Notes, "Services and callbacks are not previewed")
+	}
+	return a, nil
+}
+
+// withResolved adds the addresses of the routes' hostnames that the gateways do not know. A failed lookup adds none.
+func withResolved(known map[string][]netip.Addr, routes []cluster.Route, resolve resolveFunc) cluster.Names {
+	all := map[string][]netip.Addr{}
+	maps.Copy(all, known)
+	for _, r := range routes {
+		for _, d := range r.Destinations {
+			if _, asked := all[d.Host]; !asked && resolve != nil && d.Host != "" && !strings.HasPrefix(d.Host, "*") {
+				all[d.Host], _ = resolve(d.Host)
+			}
+		}
+	}
+	return cluster.Names{{}: all}
+}
