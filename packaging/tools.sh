@@ -10,6 +10,7 @@ for tool in "$@"; do
 	goreleaser) version=2.11.2 package=github.com/goreleaser/goreleaser/v2 ;;
 	syft) version=1.44.0 package=github.com/anchore/syft/cmd/syft ;;
 	helm) version=3.19.0 package=helm.sh/helm/v3/cmd/helm conda=kubernetes-helm ;;
+	helm4) version=4.2.0 package=helm.sh/helm/v4/cmd/helm conda=kubernetes-helm tool=helm ;;
 	actionlint) version=1.7.12 package=github.com/rhysd/actionlint/cmd/actionlint ;;
 	cosign) version=3.0.4 package=github.com/sigstore/cosign/v3/cmd/cosign ;;
 	*) echo "tools.sh: $tool: no version is pinned: add it to this script" >&2; exit 1 ;;

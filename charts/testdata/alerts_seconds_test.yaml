@@ -6,10 +6,6 @@ tests:
     input_series:
       - series: 'sallyport_vip_held{vip="none",instance="a"}'
         values: '0x2'
-      - series: 'sallyport_vip_held{vip="two",instance="a"}'
-        values: '1x2'
-      - series: 'sallyport_vip_held{vip="two",instance="b"}'
-        values: '1x2'
     promql_expr_test:
       - expr: group by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 14s
@@ -17,4 +13,3 @@ tests:
         eval_time: 15s
         exp_samples:
           - {labels: '{alertname="SallyportNoHolder"}', value: 1}
-          - {labels: '{alertname="SallyportTwoHolders"}', value: 1}

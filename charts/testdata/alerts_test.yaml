@@ -163,9 +163,9 @@ tests:
         values: '1x60'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 14s
+        eval_time: 179s
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 15s
+        eval_time: 180s
         exp_samples:
           - labels: 'ALERTS{alertname="SallyportTwoHolders",alertstate="firing",severity="critical",vip="v"}'
             value: 1
@@ -185,9 +185,9 @@ tests:
         values: '3x60'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 59s
+        eval_time: 179s
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 60s
+        eval_time: 180s
         exp_samples:
           - labels: 'ALERTS{alertname="SallyportGatewayMissing",alertstate="firing",instance="a",severity="warning",vip="v"}'
             value: 1
@@ -359,9 +359,9 @@ tests:
         values: '3x60'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 59s
+        eval_time: 179s
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 60s
+        eval_time: 180s
         exp_samples:
           - labels: 'ALERTS{alertname="SallyportReplicationLags",alertstate="firing",instance="a",severity="warning",standby="s",vip="v"}'
             value: 1
@@ -457,9 +457,9 @@ tests:
         values: '1x60'
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 134s
+        eval_time: 254s
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 135s
+        eval_time: 255s
         exp_samples:
           - labels: 'ALERTS{alertname="SallyportViewOld",alertstate="firing",instance="a",severity="warning"}'
             value: 1

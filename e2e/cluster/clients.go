@@ -26,8 +26,13 @@ func (a *APIServer) Helm(ctx context.Context, args ...string) (string, error) {
 	return a.tool(ctx, "", "helm", args...)
 }
 
-// Tool is the path of one of the programs, such as helm.
-func (a *APIServer) Tool(name string) string { return filepath.Join(a.programs, name) }
+// Tool is the path of one of the programs, such as helm. The variable HELM names another Helm.
+func (a *APIServer) Tool(name string) string {
+	if helm := os.Getenv("HELM"); name == "helm" && helm != "" {
+		return helm
+	}
+	return filepath.Join(a.programs, name)
+}
 
 // tool gives what a program says on its output; what it says otherwise is in the error.
 func (a *APIServer) tool(ctx context.Context, input, name string, args ...string) (string, error) {

@@ -119,3 +119,13 @@ waits up to 17 minutes between attempts, unless the object changes. Called with 
 sallyport.dev/retry: {{ quote $root.Release.Revision }}
 {{- end }}
 {{- end }}
+
+{{/* The first of the earlier Helm revisions that the gateways have not rolled to, or nothing. Without --wait, Helm records them as
+successful, and `status` must not advise a rollback to one. Called with the root and the StatefulSet's name. */}}
+{{- define "sallyport.stoppedSince" -}}
+{{- $root := first . }}
+{{- $set := lookup "apps/v1" "StatefulSet" $root.Release.Namespace (last .) }}
+{{- if lt (dig "status" "updatedReplicas" 0 $set | int) (dig "status" "replicas" 0 $set | int) }}
+{{- dig "metadata" "annotations" "sallyport.dev/stopped-since" (sub $root.Release.Revision 1) $set }}
+{{- end }}
+{{- end }}

@@ -52,9 +52,13 @@ func (r release) lastRevision() (last revision) {
 	return last
 }
 
-// lastWorkingRevision returns the number of the newest successful revision before the last one, or 0.
-func (r release) lastWorkingRevision() (working int) {
+// lastWorkingRevision returns the number of the newest successful revision before the last one, or 0. Unless stoppedSince is 0,
+// the gateways have not rolled to that revision and the later ones, whatever Helm has recorded.
+func (r release) lastWorkingRevision(stoppedSince int) (working int) {
 	last := r.lastRevision()
+	if stoppedSince > 0 {
+		last.number = min(last.number, stoppedSince)
+	}
 	for _, secret := range r.Revisions {
 		number, _ := strconv.Atoi(secret.Labels["version"])
 		if secret.Labels["name"] == last.releaseName && number < last.number && slices.Contains([]string{"deployed", "superseded"}, secret.Labels["status"]) {

@@ -60,6 +60,12 @@ func TestFindingsOfARelease(t *testing.T) {
 			record(r, "egress", "11", "failed")
 			record(r, "egress", "12", "failed")
 		}, "helm -n ns rollback egress 10"},
+		{"a second upgrade without --wait", func(r *release) {
+			rollOut(r, time.Hour)
+			record(r, "egress", "11", "superseded")
+			record(r, "egress", "12", "deployed")
+			r.gateways().Annotations = map[string]string{"sallyport.dev/stopped-since": "11"}
+		}, "helm -n ns rollback egress 10"},
 		{"an unready gateway without a rollout", func(r *release) {
 			rollOut(r, time.Hour)
 			r.members[0].revision = "new"

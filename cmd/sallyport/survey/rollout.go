@@ -60,7 +60,8 @@ func (r release) undoAdvice(set *appsv1.StatefulSet) string {
 	// current one, or 0.
 	votersSince, _ := strconv.Atoi(set.Annotations["sallyport.dev/voters-since"])
 	voterCounts := changingVoters.FindStringSubmatch(set.Annotations["sallyport.dev/electorate"])
-	switch working := r.lastWorkingRevision(); {
+	stoppedSince, _ := strconv.Atoi(set.Annotations["sallyport.dev/stopped-since"])
+	switch working := r.lastWorkingRevision(stoppedSince); {
 	case voterCounts != nil && (votersSince == 0 || working < votersSince):
 		return fmt.Sprintf(", or reverse the change of the voters with the Helm values gateway.replicas=%s,gateway.previousReplicas=%s", voterCounts[2], voterCounts[1])
 	case working > 0 && working < votersSince:
