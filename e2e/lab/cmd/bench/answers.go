@@ -10,7 +10,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/election/gossip"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -88,8 +87,8 @@ func (w *world) live(j int) error {
 func misjudgesOverload(statuses []status.Status) error {
 	var barred []string
 	for i, status := range statuses {
-		if slices.ContainsFunc(slices.Concat(status.Problems, status.Notes), func(p cluster.Problem) bool { return string(p.Reason) == string(gossip.OtherProtocol) }) {
-			return fmt.Errorf("gateway %d reports %s", i+1, gossip.OtherProtocol)
+		if slices.ContainsFunc(slices.Concat(status.Problems, status.Notes), func(p cluster.Problem) bool { return p.Reason == cluster.OtherProtocol }) {
+			return fmt.Errorf("gateway %d reports %s", i+1, cluster.OtherProtocol)
 		}
 		if len(status.VIPs) > 0 && status.VIPs[0].WhyIneligible != "" {
 			barred = append(barred, status.VIPs[0].WhyIneligible)
