@@ -23,9 +23,9 @@ func (d *document) largeList() (list metav1.TypeMeta, items iter.Seq[*document])
 		metav1.TypeMeta
 		Items *skipped `json:"items"`
 	}
-	if json.Unmarshal(d.text, &head) == nil { // JSON is also YAML, and can come from the standard input
+	if body := d.withoutPreamble(); json.Unmarshal(body.text, &head) == nil { // JSON is also YAML
 		if head.Items != nil {
-			items = d.jsonItems()
+			items = body.jsonItems()
 		}
 	} else if start, end, indent := findItems(d.text); end > start && len(d.text)-(end-start) <= MostDocument {
 		// The text is YAML. Cut the items out and parse only the rest, to learn the kind. The rest must obey the limits on a
@@ -39,6 +39,14 @@ func (d *document) largeList() (list metav1.TypeMeta, items iter.Seq[*document])
 		return list, nil
 	}
 	return head.TypeMeta, items
+}
+
+// preamble matches the marker and the comments before a document's content.
+var preamble = regexp.MustCompile(`\A(?:---|\s|#.*)*`)
+
+func (d *document) withoutPreamble() *document {
+	skipped := preamble.Find(d.text)
+	return &document{text: d.text[len(skipped):], line: d.line + bytes.Count(skipped, []byte("\n"))}
 }
 
 // documents returns the documents of a text, with each large List replaced by its items.

@@ -67,6 +67,7 @@ func TestALargeListIsReadItemByItem(t *testing.T) {
 		"kubectl.yaml":    string(asYAML),
 		"kubectl.json":    string(asJSON),
 		"json.txt":        string(asJSON),
+		"joined.yaml":     "---\n# Source: all.json\n\n" + string(asJSON),
 		"powershell.yaml": strings.ReplaceAll(string(asYAML), "\n", "\r\n"),
 		"indented.yaml":   "# all\n---\nkind: List\napiVersion: v1\nitems: # pods\n\n# first\n  " + strings.ReplaceAll(sequence, "\n", "\n  "),
 	} {
