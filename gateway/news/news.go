@@ -27,6 +27,9 @@ type News struct {
 	NoVerdicts bool `cbor:"5,keyasint,omitempty"`
 }
 
+// Lacking returns how many failing partners of the held VIPs did not fit.
+func (n News) Lacking() int { return max(0, n.FailingAsHolder-len(n.Failing)) }
+
 // Failing is a partner (To) that has stopped answering the connections of a route.
 type Failing struct {
 	_      struct{}   `cbor:",toarray"`
@@ -45,8 +48,9 @@ type Board struct {
 	blocks  []byte
 	publish func(advert []byte)
 
-	mu  sync.Mutex
-	own News
+	mu        sync.Mutex
+	own       News
+	published News
 }
 
 // NewBoard returns a Board that has published nothing yet. publish receives the encoded blocks and news.
@@ -62,10 +66,18 @@ func (b *Board) Edit(change func(*News)) {
 	for shortened := b.own; ; shortened.Failing = shortened.Failing[:len(shortened.Failing)*3/4] {
 		encoded, _ := cbor.Marshal(shortened) // all its types can be encoded
 		if advert := slices.Concat(b.blocks, []byte{0}, encoded); len(advert) <= maxAdvertBytes || len(shortened.Failing) == 0 {
+			b.published = shortened
 			b.publish(advert)
 			return
 		}
 	}
+}
+
+// Published returns the news as the other gateways get them.
+func (b *Board) Published() News {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.published
 }
 
 // Of returns the news of another gateway.

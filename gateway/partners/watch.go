@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"net/netip"
 	"slices"
@@ -51,7 +50,7 @@ type Watch struct {
 	answers, replicated tally
 	// The other fields are the results of the last evaluation. The maps are keyed by route ID.
 	failures []failure
-	cutLists []cluster.Problem // one for each holder whose failures have not all arrived
+	cuts     []cluster.Problem // one for each holder whose failures have not all arrived
 	answered map[uint16]bool   // the routes whose partners are known to answer
 	totals   map[uint16]status.Connects
 }
@@ -81,7 +80,7 @@ func (w *Watch) count(in *tally, vip netip.Addr, f flows.Flow) {
 func (w *Watch) Part(env part.Env, file string, board *news.Board, members func() []gossip.Member) part.Part {
 	ev := &evaluator{
 		Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes),
-		ledger: ledger{histories: map[destination]*history{}}, file: ledgerFile{path: file},
+		ledger: ledger{histories: map[destination]*history{}}, file: ledgerFile{path: file}, cutLists: cutLists{},
 	}
 	board.Edit(func(n *news.News) { n.NoVerdicts = true })
 	return part.Part{
@@ -97,7 +96,7 @@ func (w *Watch) problems() (problems []cluster.Problem) {
 	for _, f := range w.failures {
 		problems = append(problems, f.problem())
 	}
-	return append(problems, w.cutLists...)
+	return append(problems, w.cuts...)
 }
 
 func (w *Watch) describe(s *status.Status, plan cluster.Plan) {
@@ -130,6 +129,7 @@ type evaluator struct {
 	ledger   ledger            // decides which destinations are failing
 	attempts conntrack.Attempts
 	file     ledgerFile
+	cutLists cutLists
 	// lastAttempts has the reply tuple of the last attempt to each target in the previous period.
 	lastAttempts map[target]conntrack.Tuple
 }
@@ -174,7 +174,7 @@ func (ev *evaluator) evaluate(now time.Time) {
 	if err := ev.recordLoneReplies(earlierAttempts, now); err != nil {
 		ev.env.Log.Warn("cannot follow the partners' health", "error", err)
 	}
-	cutLists := ev.adoptOthersFailures(now)
+	ev.adoptOthersFailures(now)
 	l.markFailing(now) // before this period's attempts are recorded, so that each attempt has had time for its answer
 	for t, n := range attemptCounts {
 		if holds(t.source) {
@@ -192,7 +192,7 @@ func (ev *evaluator) evaluate(now time.Time) {
 	ev.mu.Lock()
 	defer ev.mu.Unlock()
 	ev.failures, ev.answered = failures, answered
-	ev.cutLists = cutLists
+	ev.cuts = ev.cutLists.problems(cluster.KindGateway.Named(ev.env.Node), held, now)
 	totals := make(map[uint16]status.Connects, len(ev.totals))
 	for id, total := range ev.totals {
 		if l.routes[id] != nil { // drop the totals of deleted routes
@@ -250,27 +250,30 @@ func (ev *evaluator) recordLoneReplies(attempts map[target]conntrack.Tuple, now 
 }
 
 // adoptOthersFailures copies the failing partners that other gateways have advertised into the ledger. It accepts a gateway's
-// report only for the VIPs which that gateway holds. It returns a problem for each report that is incomplete.
-func (ev *evaluator) adoptOthersFailures(now time.Time) (cutLists []cluster.Problem) {
+// report only for the VIPs which that gateway holds. It also notes which holders' reports are incomplete.
+func (ev *evaluator) adoptOthersFailures(now time.Time) {
+	states := ev.env.States()
 	holders := map[netip.Addr]string{} // the holder of each VIP that this gateway does not hold itself
-	for _, s := range ev.env.States() {
+	for _, s := range states {
 		if s.Role != election.Holder {
 			holders[netip.MustParseAddr(s.VIP)] = s.Holder
 		}
 	}
+	lacking := map[string]int{} // by gateway
 	for _, m := range ev.members() {
 		theirs := news.Of(m)
 		if m.Self || m.Name == "" || m.Advert == "" || theirs.NoVerdicts {
 			continue
 		}
 		ev.ledger.adopt(func(source netip.Addr) bool { return holders[ev.env.Blocks.VIP(source)] == m.Name }, theirs.Failing, now)
-		if lacking := theirs.FailingAsHolder - len(theirs.Failing); lacking > 0 && m.Alive {
-			cutLists = append(cutLists, cluster.PartnerListCut.On(cluster.KindGateway.Named(ev.env.Node), fmt.Sprintf(
-				"its list of failing partners is cut, and lacks %d of those that %s has found: read the status of %[2]s", lacking,
-				m.Name)))
-		}
+		lacking[m.Name] = theirs.Lacking()
 	}
-	return cutLists
+	for _, s := range states {
+		if s.Role == election.Holder {
+			lacking[s.Holder] = ev.board.Published().Lacking()
+		}
+		ev.cutLists.update(netip.MustParseAddr(s.VIP), s.Holder, lacking[s.Holder], now)
+	}
 }
 
 // advertise tells the other gateways the failing partners. Those of the held VIPs come first. The others follow, so that they

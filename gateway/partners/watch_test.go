@@ -39,8 +39,8 @@ func (s *site) join(t *testing.T) *evaluator {
 	i := len(s.members)
 	s.members = append(s.members, gossip.Member{Name: fmt.Sprint("gw-", i), Alive: true})
 	ev := &evaluator{
-		Watch: &Watch{}, ledger: ledger{histories: map[destination]*history{}}, file: ledgerFile{path: filepath.Join(t.TempDir(),
-			"f")},
+		Watch: &Watch{}, ledger: ledger{histories: map[destination]*history{}}, cutLists: cutLists{},
+		file:    ledgerFile{path: filepath.Join(t.TempDir(), "f")},
 		board:   news.NewBoard(nil, func(advert []byte) { s.members[i].Advert = string(advert) }),
 		members: func() []gossip.Member { return slices.Delete(slices.Clone(s.members), i, i+1) },
 		env: part.Env{
@@ -75,6 +75,35 @@ func TestAStandbySaysThatItsListIsCut(t *testing.T) {
 			fmt.Sprintf("lacks %d of those that gw-0", lacking))
 		if saysSo != (lacking > 0) || last.Is(cluster.PartnerListCut) != saysSo {
 			t.Errorf("a standby lacks %d of %d failures, and ends with %v", lacking, routes, last)
+		}
+	}
+}
+
+func TestAListStaysCutUntilANewHolderHasFoundTheRest(t *testing.T) {
+	s := newSite(200)
+	holder, successor, standby := s.join(t), s.join(t), s.join(t)
+	s.failAll(holder)
+	now := time.Now()
+	isCut := func(ev *evaluator) bool {
+		ev.evaluate(now)
+		return slices.ContainsFunc(ev.problems(), func(p cluster.Problem) bool { return p.Is(cluster.PartnerListCut) })
+	}
+	standbysStates := holder.env.States
+	holder.env.States = func() []election.Status {
+		return []election.Status{{VIP: theVIP.String(), Holder: s.holder, Role: election.Holder}}
+	}
+	holder.adoptOthersFailures(now) // evaluate would read conntrack
+	if own := holder.cutLists.problems(cluster.Object{}, holder.env.Held(), now); len(own) > 0 || !isCut(successor) || !isCut(standby) {
+		t.Fatalf("the holder has %v, and the standbys must say that their lists are cut", own)
+	}
+	s.holder = "gw-1"
+	holder.env.States = standbysStates
+	for _, want := range []bool{true, false} {
+		now = now.Add(failsAfter)
+		for i, ev := range []*evaluator{holder, successor, standby} {
+			if isCut(ev) != want {
+				t.Errorf("gw-%d says that its list is cut: %t", i, !want)
+			}
 		}
 	}
 }
