@@ -68,8 +68,7 @@ func (s *pageServer) show(change func(*status.Status, *statuspage.Site)) {
 		}},
 	}
 	site := statuspage.Site{Port: 9871, Periods: func(netip.Addr) []election.Period {
-		return []election.Period{{Holder: "gw-0",
-			From: started}}
+		return []election.Period{{Holder: "gw-0", From: started}}
 	}}
 	for i, cidr := range []string{"198.51.100.0/25", "2001:db8:7::/48", "203.0.113.9/32"} {
 		name := gateway.VIPs[0].Routes[i]
@@ -109,18 +108,21 @@ func TestThePageAnswersAnOperatorsQuestions(t *testing.T) {
 	}{
 		{"each failing partner comes before old mistakes, with local times", func(s *status.Status, _ *statuspage.Site) {
 			s.Problems = []cluster.Problem{
-				cluster.ObjectInvalid.On(route("a"), "old"), cluster.FileUnreadable.On(route("b"),
-					"old"), cluster.ObjectDuplicated.On(route("c"), "old"),
+				cluster.ObjectInvalid.On(route("a"), "old"),
+				cluster.FileUnreadable.On(route("b"), "old"),
+				cluster.ObjectDuplicated.On(route("c"), "old"),
 				cluster.PartnerStoppedAnswering.On(route("kyc"), "198.51.100.7:443 is silent since 2027-01-15T08:00:02Z"),
 				cluster.PartnerStoppedAnswering.On(route("payments"), "203.0.113.9:443 is silent"),
 			}
 		}, `/^5 problems\n[^]*kyc[^]*198.51.100.7:443 is silent since Jan 1[^]*payments[^]*203.0.113.9[^]*2 other causes/.test($("problems").innerText)`},
-		{"a route that was never answered is not green", func(s *status.Status,
-			_ *statuspage.Site) {
+		{"a route that was never answered is not green", func(s *status.Status, _ *statuspage.Site) {
 			s.Routes[0].Connects.Tried = 84
-		},
-			`cell("kyc", "Health").innerText + cell("kyc", "Partner").innerText === "no answer yet0 of 84 answered" &&
+		}, `cell("kyc", "Health").innerText + cell("kyc", "Partner").innerText === "no answer yet0 of 84 answered" &&
 !cell("kyc", "Health").querySelector(".good") && cell("ledger", "Health").querySelector(".good")`},
+		{"a partner whose SYN-ACKs reach no pod has answered", func(s *status.Status, _ *statuspage.Site) {
+			s.Routes[0].Connects.Tried = 84
+			s.Routes[0].Partner = status.PartnerOK
+		}, `cell("kyc", "Health").innerText + cell("kyc", "Partner").innerText === "readyok"`},
 		{"a standby links to the holder", standby, `document.querySelector("#holders a")?.href === "http://[2001:db8::2]:9871/"`},
 		{"a cut list hides no route", func(s *status.Status, site *statuspage.Site) {
 			standby(s, site)

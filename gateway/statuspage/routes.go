@@ -47,7 +47,7 @@ func routes(s status.Status, planned []cluster.PlannedRoute) List[Route] {
 		out.VIP, out.Pods, out.Packets, out.Bytes = r.Addresses(), r.Pods, r.Traffic.Packets, r.Traffic.Bytes
 		out.Connections, out.Fullest = r.Connections, r.Fullest
 		out.Partner = r.Partner
-		if r.Connects.Answered == 0 {
+		if r.Connects.Answered == 0 && r.Partner != status.PartnerOK { // a SYN-ACK that no pod gets is an answer too
 			out.Unanswered = r.Connects.Tried
 		}
 	}
