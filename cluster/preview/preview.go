@@ -144,7 +144,7 @@ func familiesOf(addrs []netip.Addr, otherwise []bool) (families []bool) {
 }
 
 func newProblems(before, after []cluster.Problem) []cluster.Problem {
-	identity := func(p cluster.Problem) string { return fmt.Sprint(p.Object, p.Field, p.Reason) }
+	identity := func(p cluster.Problem) string { return fmt.Sprint(p.Object, p.Field, p.Code) }
 	old := map[string]bool{}
 	for _, p := range before {
 		old[identity(p)] = true
