@@ -165,7 +165,7 @@ func (a *auditor) judge(ctx context.Context) (summary string, _ error) {
 		f := capturedFlow{r.Protocol, netip.AddrPortFrom(r.VIP, r.Port), r.DestinationPort}
 		records[f] = append(records[f], r)
 	}
-	gaps := append(answer.Gaps, answer.LaterGaps...)
+	gaps := slices.Concat(answer.Gaps, answer.LaterGaps)
 	var errs []error
 	var inGaps, withPod int
 	for f, times := range a.packets {
@@ -175,6 +175,11 @@ func (a *auditor) judge(ctx context.Context) (summary string, _ error) {
 			pod := a.podOf(f, at)
 			if slices.ContainsFunc(found, func(r audit.Record) bool { return r.Pod.Name == cmp.Or(pod, r.Pod.Name) && r.Pod.Name != "" }) {
 				continue
+			}
+			if other := slices.IndexFunc(found, func(r audit.Record) bool { return blamesAnother(r, pod, at) }); other >= 0 {
+				errs = append(errs, fmt.Errorf("%s from %s to port %d at %s is of the pod %q, and has the record %+v",
+					f.protocol, f.from, f.toPort, clock(at), pod, found[other]))
+				break
 			}
 			if excused = slices.ContainsFunc(gaps, func(g audit.Gap) bool { return excuses(g, f, at) }); !excused {
 				errs = append(errs, fmt.Errorf("%s from %s to port %d at %s, of the pod %q, is in no gap, and has the records %+v",
@@ -216,6 +221,11 @@ func covers(r audit.Record, at time.Time) bool {
 	}
 	open := r.Event == audit.StartEvent || r.Reason == audit.Stopped
 	return !r.Start.After(at.Add(partnersClock)) && (open || !end.Before(at))
+}
+
+// blamesAnother reports whether the record gives the pod's packet to another pod, or to none. No gap excuses that.
+func blamesAnother(r audit.Record, pod string, at time.Time) bool {
+	return pod != "" && r.Pod.Name != pod && !r.Start.IsZero() && r.Start.Before(at) && r.Time.After(at)
 }
 
 // excuses reports whether the gap makes the answer about a packet incomplete. A later gap does, because the connection may have
