@@ -141,8 +141,8 @@ func missingResponders(r doctor.Report) []doctor.Silent {
 
 func printDoctor(w io.Writer, r doctor.Report, preflight bool) {
 	for _, f := range summary.Diagnoses(r) {
-		safePrintf(w, "%-7s  %-11s  %-8s %s%s: %s\n", strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where,
-			"-"), summary.Tag(f.Reason, f.Code), f.Object, f.Found)
+		safePrintf(w, "%-7s  %-11s  %-8s %s%s: %s\n",
+			strings.ToUpper(string(f.Severity)), f.Check, cmp.Or(f.Where, "-"), summary.Tag(f.Reason, f.Code), f.Object, f.Found)
 		if f.Also != "" {
 			safePrintf(w, "%32salso: %s\n", "", f.Also)
 		}

@@ -54,8 +54,7 @@ func TestWhichSilenceNeedsNoEarlierAnswer(t *testing.T) {
 		"a scan of a range":    {entry("", bank, all), scans, false},
 		"a closed port of a hostname": {entry(host, bank), func(h *holder) {
 			h.run(0, []target{bank})
-			h.run(time.Hour, nil,
-				closed)
+			h.run(time.Hour, nil, closed)
 		}, false},
 		"a hostname's new address": {entry(host, other), func(h *holder) {
 			h.run(0, []target{other})

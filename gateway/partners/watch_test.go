@@ -56,8 +56,7 @@ func (s *site) join(t *testing.T) *evaluator {
 func (s *site) failAll(holder *evaluator) {
 	var failures []failure
 	for _, r := range s.routes {
-		failures = append(failures, failure{Failing: news.Failing{Route: r.ID, Source: theVIP, To: bank.to,
-			Answered: time.Now().Unix()}})
+		failures = append(failures, failure{Failing: news.Failing{Route: r.ID, Source: theVIP, To: bank.to, Answered: time.Now().Unix()}})
 	}
 	holder.advertise(failures, func(netip.Addr) bool { return true })
 }
