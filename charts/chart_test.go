@@ -58,6 +58,9 @@ func rendering(t testing.TB, options ...string) ([]unstructured.Unstructured, er
 	if !strings.Contains(strings.Join(options, " "), "gossip.existingSecret=") {
 		args = append(args, "--set", "gossip.existingSecret=theirs")
 	}
+	if strings.Contains(strings.Join(options, " "), "--kubeconfig") { // of running, whose server has no schemas and no release
+		args = append(args, "--disable-openapi-validation", "--take-ownership")
+	}
 	text, err := helm(t, args...)
 	if err != nil {
 		return nil, err

@@ -54,6 +54,14 @@ func (r release) kubectl(args ...string) string {
 	return out
 }
 
+// overEdits returns the release for upgrades that overwrite what kubectl has changed. Helm 4 needs a flag for that.
+func (r release) overEdits() release {
+	if version, _ := r.Helm(r.t.Context(), "version", "--short"); !strings.HasPrefix(version, "v3.") {
+		r.options = append(slices.Clone(r.options), "--force-conflicts")
+	}
+	return r
+}
+
 // keys are the lines of the key file, as the gateways would have it.
 func (r release) keys() []string {
 	r.t.Helper()
@@ -73,6 +81,7 @@ func (r release) wait() {
 // At any time a gateway may still have the key file of one step before: the key that
 // either uses has to be one that the other knows.
 func rotationNeverParts(r release) {
+	r = r.overEdits() // of wait
 	t := r.t
 	first := r.keys()
 	if len(first) != 1 || len(first[0]) < 40 {
@@ -147,7 +156,7 @@ func theCRDIsUpgradedAndOutlivesTheRelease(r release) {
 	t := r.t
 	const crd = "crd/egressroutes.sallyport.dev"
 	r.kubectl("patch", crd, "--type=json", `--patch=[{"op":"remove","path":"/spec/versions/0/additionalPrinterColumns"}]`)
-	if err := r.helm("upgrade"); err != nil {
+	if err := r.overEdits().helm("upgrade"); err != nil {
 		t.Fatal(err)
 	}
 	if columns := r.kubectl("get", crd, "-o", "jsonpath={.spec.versions[0].additionalPrinterColumns[*].name}"); !strings.Contains(columns, "Holder") && !strings.Contains(columns, "HOLDER") {

@@ -99,7 +99,7 @@ func hooksAppliedAsPlainObjectsUninstallNothing(r release) {
 	}
 }
 
-// An account that may do what the release may, and everything in one namespace.
+// An account that may do what the release may, and everything in one namespace. Helm 4 creates objects with the verb patch.
 const installer = `
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -114,8 +114,8 @@ rules:
 - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch]}
 - {apiGroups: [""], resources: [nodes], verbs: [get, patch]}
 - {apiGroups: [sallyport.dev], resources: [nodes], verbs: [release]}
-- {apiGroups: [admissionregistration.k8s.io], resources: [validatingadmissionpolicies, validatingadmissionpolicybindings], verbs: [get, create, delete]}
-- {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles, clusterrolebindings, roles, rolebindings], verbs: [get, create]}
+- {apiGroups: [admissionregistration.k8s.io], resources: [validatingadmissionpolicies, validatingadmissionpolicybindings], verbs: [get, create, patch, delete]}
+- {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles, clusterrolebindings, roles, rolebindings], verbs: [get, create, patch]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

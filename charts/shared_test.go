@@ -12,6 +12,16 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
 
+// renderedKinds are the chart's kinds by API version. Helm 4 needs the server to know them all.
+var renderedKinds = map[string][]string{
+	"v1":                              {"ConfigMap", "ResourceQuota", "Secret", "Service", "ServiceAccount"},
+	"apps/v1":                         {"DaemonSet", "StatefulSet"},
+	"policy/v1":                       {"PodDisruptionBudget"},
+	"rbac.authorization.k8s.io/v1":    {"ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"},
+	"admissionregistration.k8s.io/v1": {"ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"},
+	"apiextensions.k8s.io/v1":         {"CustomResourceDefinition"},
+}
+
 // running is a kubeconfig of a server that has what the options render, and knows as much of
 // the API as a template's lookup asks for.
 func running(t *testing.T, options ...string) string {
@@ -25,15 +35,21 @@ func runningAs(t *testing.T, change func(*unstructured.Unstructured), options ..
 	answers := map[string]any{
 		"/version": map[string]any{"major": "1", "minor": "34", "gitVersion": "v1.34.0"},
 		"/api":     map[string]any{"kind": "APIVersions", "versions": []string{"v1"}},
-		"/apis":    map[string]any{"kind": "APIGroupList", "groups": []any{}},
-		"/apis/apps/v1": map[string]any{"kind": "APIResourceList", "groupVersion": "apps/v1", "resources": []any{
-			map[string]any{"name": "statefulsets", "kind": "StatefulSet", "namespaced": true, "verbs": []string{"get"}},
-			map[string]any{"name": "daemonsets", "kind": "DaemonSet", "namespaced": true, "verbs": []string{"get"}},
-		}},
-		"/api/v1": map[string]any{"kind": "APIResourceList", "groupVersion": "v1", "resources": []any{
-			map[string]any{"name": "secrets", "kind": "Secret", "namespaced": true, "verbs": []string{"get"}},
-		}},
 	}
+	var groups []any
+	for version, kinds := range renderedKinds {
+		var resources []any
+		for _, kind := range kinds {
+			resources = append(resources, map[string]any{"name": strings.ToLower(kind) + "s", "kind": kind, "namespaced": true, "verbs": []string{"get"}})
+		}
+		path := "/api/"
+		if group, number, has := strings.Cut(version, "/"); has {
+			path = "/apis/"
+			groups = append(groups, map[string]any{"name": group, "versions": []any{map[string]any{"groupVersion": version, "version": number}}})
+		}
+		answers[path+version] = map[string]any{"kind": "APIResourceList", "groupVersion": version, "resources": resources}
+	}
+	answers["/apis"] = map[string]any{"kind": "APIGroupList", "groups": groups}
 	for _, u := range render(t, options...) {
 		change(&unstructured.Unstructured{Object: u.Object})
 		answers["/apis/apps/v1/namespaces/sally/"+strings.ToLower(u.GetKind())+"s/"+u.GetName()] = u.Object
