@@ -42,7 +42,7 @@ turns that off.
 
 --cluster previews the manifests against the cluster's live objects, and changes nothing. It lists
 the pods that gain, lose or change a VIP, or become blocked. The exit status is then 1 for a new
-problem, 2 if the cluster cannot be read, and 3 if a pod loses or changes a VIP or becomes blocked.`,
+problem, 2 if the answer is incomplete, and 3 if a pod loses or changes a VIP or becomes blocked.`,
 		Example: `  sallyport check routes.yaml apps/
   sallyport check --vip 192.0.2.16-192.0.2.23 routes.yaml
   kustomize build . | sallyport check -

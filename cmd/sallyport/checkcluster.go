@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -46,7 +47,9 @@ type previewAnswer struct {
 	Harmful bool `json:"harmful"`
 	// OnlyNamespaces is set if the account may not list all pods. The answer then has only the pods of these namespaces.
 	OnlyNamespaces []string `json:"onlyNamespaces,omitempty"`
-	Notes          []string `json:"notes"`
+	// UnreadNamespaces are those that the change concerns, and that the account may not read. They make the answer incomplete.
+	UnreadNamespaces []string `json:"unreadNamespaces,omitempty"`
+	Notes            []string `json:"notes"`
 }
 
 // run previews the change. vips are the values of --vip. resolve is nil if no hostname may be resolved.
@@ -102,13 +105,16 @@ func (p *previewFlags) run(cmd *cobra.Command, paths, vips []string, resolve res
 	return p.finish(cmd, a)
 }
 
+// routeReference matches the names that kubectl has for a route.
+var routeReference = regexp.MustCompile(`^(?i:egressroutes?(?:\.sallyport\.dev)?)/([^/]+)$`)
+
 // deleted returns the objects of --delete.
 func (p *previewFlags) deleted(cmd *cobra.Command) (cluster.Snapshot, error) {
 	var files []string
 	var routes []cluster.Route
 	for _, what := range p.deletions {
-		if kind, name, _ := strings.Cut(what, "/"); strings.EqualFold(kind, "egressroute") && name != "" {
-			routes = append(routes, cluster.Route{Name: name})
+		if m := routeReference.FindStringSubmatch(what); m != nil {
+			routes = append(routes, cluster.Route{Name: m[1]})
 		} else {
 			files = append(files, what)
 		}
@@ -164,21 +170,49 @@ func compareWithLive(
 	}
 	a := previewAnswer{
 		Result:         preview.Compare(live.WithBlocks(vip.Blocks(vips)), after.WithBlocks(vip.Blocks(vips)), addrs),
-		OnlyNamespaces: live.OnlyNamespaces, Notes: append([]string{}, live.Unknown...),
+		OnlyNamespaces: live.OnlyNamespaces, UnreadNamespaces: unreadNamespaces(live, applied, deleted),
+		Notes: notesOfPreview(live, applied, deleted),
 	}
 	a.Problems = slices.DeleteFunc(a.Problems, func(p cluster.Problem) bool {
 		return live.Nodes == nil && p.Reason == cluster.UnknownNode
 	})
 	// An account that does not see all pods cannot know that an exclusive route blocks none.
 	a.Harmful = a.Result.Harmful() || (live.OnlyNamespaces != nil && len(a.Exclusive) > 0)
+	return a, nil
+}
+
+// unreadNamespaces returns the namespaces whose labels are unknown, and those of the change whose pods were not read.
+func unreadNamespaces(live *kube.Live, applied, deleted cluster.Snapshot) []string {
+	names := slices.Clone(live.UnreadNamespaces)
+	for _, name := range slices.Concat(namespacesOf(applied, live.Routes), namespacesOf(deleted, live.Routes)) {
+		if live.OnlyNamespaces != nil && !slices.Contains(live.OnlyNamespaces, name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// notesOfPreview says what the preview has had to assume or to leave out.
+func notesOfPreview(live *kube.Live, applied, deleted cluster.Snapshot) []string {
+	notes := append([]string{}, live.Unknown...)
+	for _, r := range applied.Routes {
+		if editors := live.Editors[r.Name]; len(editors) > 0 {
+			notes = append(notes, fmt.Sprintf("EgressRoute %s has fields from %s, which kubectl apply keeps and this preview replaces: "+
+				"preview the output of kubectl apply --dry-run=server -o yaml", r.Name, strings.Join(editors, ", ")))
+		}
+	}
 	if len(deleted.Routes) > 0 {
-		a.Notes = append(a.Notes,
+		notes = append(notes,
 			fmt.Sprintf("a deleted route that fails closed first blocks its destinations for %s", cluster.DeletedRouteBlocksFor))
 	}
-	if len(applied.Services)+len(deleted.Services) > 0 {
-		a.Notes = append(a.Notes, "Services and callbacks are not previewed")
+	if len(deleted.Namespaces)+len(deleted.Pods) > 0 {
+		notes = append(notes, "the pods that the deletion removes are not listed")
 	}
-	return a, nil
+	if len(applied.Services)+len(deleted.Services) > 0 {
+		notes = append(notes, "Services and callbacks are not previewed")
+	}
+	return notes
 }
 
 // withResolved adds the addresses of the routes' hostnames that the gateways do not know. A failed lookup adds none.

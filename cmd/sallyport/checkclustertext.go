@@ -38,6 +38,8 @@ func (p *previewFlags) finish(cmd *cobra.Command, a previewAnswer) error {
 		return errAlreadyPrinted
 	case a.Harmful:
 		return errHarmful
+	case len(a.UnreadNamespaces) > 0:
+		return incompleteError{errAlreadyPrinted}
 	}
 	return nil
 }
@@ -68,10 +70,15 @@ func printPreview(w io.Writer, a previewAnswer) {
 	case slices.Contains(a.Notes, notPreviewed):
 	case a.Harmful:
 		fmt.Fprintln(w, "The change takes a VIP from pods, gives them another one, or blocks them.")
+	case len(a.UnreadNamespaces) > 0: // the next line says why there is no verdict
 	case len(a.Pods) > 0:
 		fmt.Fprintln(w, "No pod loses or changes a VIP, or becomes blocked.")
 	default:
 		fmt.Fprintln(w, "No pod's connections change.")
+	}
+	if len(a.UnreadNamespaces) > 0 {
+		printWrapped(w, "The preview is incomplete. You need to get these namespaces, and to list their pods: %s",
+			strings.Join(a.UnreadNamespaces, ", "))
 	}
 	if len(a.UnresolvedHosts) > 0 {
 		printWrapped(w, "note: a CIDR or another hostname may cover unknown addresses of %s", strings.Join(a.UnresolvedHosts, ", "))

@@ -48,7 +48,13 @@ const previewedCluster = `
  rules: [{apiGroups: [sallyport.dev], resources: [egressroutes], verbs: [list]}]}
 ---
 {apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: previewer},
- roleRef: {kind: ClusterRole, name: previewer}, subjects: [{kind: User, name: dev}]}
+ roleRef: {kind: ClusterRole, name: previewer}, subjects: [{kind: User, name: dev}, {kind: User, name: intern}]}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: pods, namespace: previewed},
+ rules: [{apiGroups: [""], resources: [pods], verbs: [list]}]}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: pods, namespace: previewed},
+ roleRef: {kind: Role, name: pods}, subjects: [{kind: User, name: intern}]}
 ---
 {apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: previewer, namespace: shop},
  rules: [{apiGroups: [""], resources: [pods, namespaces], verbs: [get, list]}]}
@@ -111,6 +117,8 @@ spec: {template: {metadata: {annotations: {sallyport.dev/egress-routes: crm}}, s
 		{"", "--delete egressroute/payments", 3, []string{"3 pods", "loses", "30s"}, "previewed/"},
 		{narrowed, "--delete -", 3, []string{"3 pods", "loses"}, "previewed/"},
 		{"", "--delete egressroute/crm", 1, []string{"previewed/db-0", "blocked", "there is no EgressRoute crm"}, "shop/"},
+		{"", "--delete egressroute.sallyport.dev/payments --as intern -n previewed", 2, []string{"incomplete", "pods: previewed, shop"}, "No pod"},
+		{"# kustomize has failed\n", "-", 1, []string{"are empty"}, "No pod"},
 		{"", "--delete egressroute/typo", 1, []string{"no EgressRoute typo"}, "No pod"},
 	} {
 		out, status := preview(c.input, strings.Fields(c.args)...)
@@ -129,6 +137,17 @@ spec: {template: {metadata: {annotations: {sallyport.dev/egress-routes: crm}}, s
 	}
 	if versions() != before {
 		t.Error("a preview has changed an object")
+	}
+
+	kubectl(t, "", "patch", "egressroute", "payments", "--type=merge", "-p", `{"spec": {"podSelector": {"matchLabels": {"tier": "x"}}}}`)
+	undo := paymentsRoute("192.0.2.10", "podSelector: {matchLabels: {app: web}}")
+	if out, _ := preview(undo, "-"); !contains(out, "gains", "fields from kubectl-patch", "--dry-run=server") {
+		t.Errorf("the preview of a patched route is\n%s", out)
+	}
+	merged, err := server.Kubectl(t.Context(), undo, "apply", "--dry-run=server", "-o", "yaml", "-f", "-")
+	must(t, err)
+	if out, status := preview(merged, "-"); status != 0 || !contains(out, "No pod's connections change") {
+		t.Errorf("the preview of the dry run gives the exit status %d, and\n%s", status, out)
 	}
 }
 

@@ -24,6 +24,10 @@ type Live struct {
 	preview.Live
 	// OnlyNamespaces is nil if the account may list all pods. Otherwise it has the namespaces whose pods were read.
 	OnlyNamespaces []string
+	// UnreadNamespaces are those of the pods whose labels and annotation the account may not read.
+	UnreadNamespaces []string
+	// Editors has, by a route's name, the programs that have changed its spec without a manifest.
+	Editors map[string][]string
 	// Unknown says what else could not be read.
 	Unknown []string
 }
@@ -32,6 +36,7 @@ type Live struct {
 // returns for the routes, as far as it may.
 func (c *Client) Live(ctx context.Context, guess func([]cluster.Route) []string) (*Live, error) {
 	l := &Live{Live: preview.Live{Workloads: map[string][]string{}, Applied: map[cluster.Object][]string{}}}
+	l.Editors = map[string][]string{}
 	routes, err := c.EgressRoutes(ctx)
 	if apierrors.IsForbidden(err) {
 		err = fmt.Errorf("%w: ask to be added to the Helm value readers", err)
@@ -42,6 +47,7 @@ func (c *Client) Live(ctx context.Context, guess func([]cluster.Route) []string)
 	for i := range routes {
 		if r, errs := objects.Route(&routes[i]); len(errs) == 0 {
 			l.Routes = append(l.Routes, r)
+			l.Editors[r.Name] = editorsOf(routes[i].ManagedFields)
 		} else {
 			l.Unknown = append(l.Unknown,
 				"EgressRoute "+routes[i].Name+" is invalid, so its last valid version is in effect, and unknown here")
@@ -103,7 +109,7 @@ func (c *Client) addMissingNamespaces(ctx context.Context, l *Live) error {
 		n := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: name}}
 		switch err := get(c.core, "namespaces", "").Name(name).Do(ctx).Into(n); {
 		case apierrors.IsForbidden(err):
-			l.Unknown = append(l.Unknown, "you may not get the namespace "+name+", so its labels and its annotation are unknown")
+			l.UnreadNamespaces = append(l.UnreadNamespaces, name)
 		case err != nil && !apierrors.IsNotFound(err):
 			return fmt.Errorf("get the namespace %s: %w", name, err)
 		}
@@ -164,11 +170,28 @@ func workloadsOf(p *corev1.Pod) []string {
 	return workloads
 }
 
+func appliesManifests(m metav1.ManagedFieldsEntry) bool {
+	return m.Operation == metav1.ManagedFieldsOperationApply ||
+		slices.Contains([]string{"kubectl-client-side-apply", "helm", "argocd-controller"}, m.Manager)
+}
+
+// editorsOf returns the managers of a spec's fields that apply no manifests, such as kubectl-patch.
+func editorsOf(managers []metav1.ManagedFieldsEntry) (names []string) {
+	for _, m := range managers {
+		if m.FieldsV1 == nil || appliesManifests(m) {
+			continue
+		}
+		if text, _ := m.FieldsV1.MarshalJSON(); strings.Contains(string(text), `"f:spec"`) {
+			names = append(names, m.Manager)
+		}
+	}
+	return names
+}
+
 // appliedKeys returns the keys of the labels and annotations that came from a manifest.
 func appliedKeys(managers []metav1.ManagedFieldsEntry) (keys []string) {
 	for _, m := range managers {
-		appliesOnClient := slices.Contains([]string{"kubectl-client-side-apply", "helm", "argocd-controller"}, m.Manager)
-		if m.FieldsV1 == nil || (m.Operation != metav1.ManagedFieldsOperationApply && !appliesOnClient) {
+		if m.FieldsV1 == nil || !appliesManifests(m) {
 			continue
 		}
 		var fields struct {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,6 +32,9 @@ func LoadFinished(paths []string, stdin io.Reader) (cluster.Snapshot, error) {
 		return cluster.Snapshot{}, err
 	}
 	s := r.snapshot()
+	if len(paths) > 0 && len(s.Problems) == 0 && !slices.ContainsFunc(slices.Collect(maps.Values(r.texts)), hasContent) {
+		return s, errors.New("the manifests are empty: check the command that has made them")
+	}
 	harmless := func(p cluster.Problem) bool { return p.Note && p.Reason != cluster.Unreadable }
 	s.Problems = append(r.unbuilt(), slices.DeleteFunc(s.Problems, harmless)...)
 	return s, nil
