@@ -223,7 +223,7 @@ func TestCheckTellsByItsExitStatus(t *testing.T) {
 		{[]string{good, wide}, 1, []string{wide, "EgressRoute wide", "203.0.113.5/32 of EgressRoute payments", "the longer prefix"}},
 		{[]string{dir}, 1, []string{bad, "EgressRoute wide"}},
 		{[]string{filepath.Join(dir, "nothing")}, 1, []string{"nothing", "no such file"}},
-		{nil, 1, []string{"at least 1 arg"}},
+		{nil, 1, []string{"nothing to check"}},
 	} {
 		status, out := c.run(t, nil, append([]string{"check"}, k.args...)...)
 		if status != k.want {

@@ -362,7 +362,7 @@ func TestAPriorityThatWasNotRaisedIsWarnedOf(t *testing.T) {
 	ns, err := w.Namespace("n1")
 	w.must(err)
 	said, err := ns.Command(binary, "doctor", "--http", lab.GatewayHTTP).CombinedOutput()
-	if !regexp.MustCompile(`(?m)^WARNING +priority +n1 +scheduling: the election runs at (normal|nice [1-9]\d*): CAP_SYS_NICE missing$`).Match(said) {
+	if !regexp.MustCompile(`(?m)^WARNING +priority +n1 +\[priority-refused\] scheduling: the election runs at (normal|nice [1-9]\d*): CAP_SYS_NICE missing$`).Match(said) {
 		t.Errorf("doctor does not say so: %v\n%s", err, said)
 	}
 	log, err := os.ReadFile(w.gateway(1).Log)

@@ -53,11 +53,11 @@ func TestEveryKindIsFollowed(t *testing.T) {
 	api.addNode(t, 2)
 	must(t, api.addPod(t.Context(), pod("b", "n2"), "10.244.2.2", "10.0.0.1"))
 	addRoute(t, "kyc", "192.0.2.11", "198.51.100.0/24")
-	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "shop"}}
+	namespace := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: "web-shop"}}
 	must(t, api.create(t.Context(), "namespaces", "", namespace, namespace))
 	shop := func() map[string]string {
 		for _, n := range v.last().Namespaces {
-			if n.Name == "shop" {
+			if n.Name == "web-shop" {
 				return n.Labels
 			}
 		}
@@ -70,7 +70,7 @@ func TestEveryKindIsFollowed(t *testing.T) {
 
 	// Changed.
 	api.patch(t, "pods", "default", "a", `{"metadata":{"annotations":{"sallyport.dev/egress-routes":"kyc"}}}`)
-	api.patch(t, "namespaces", "", "shop", `{"metadata":{"labels":{"team":"checkout"}}}`)
+	api.patch(t, "namespaces", "", "web-shop", `{"metadata":{"labels":{"team":"checkout"}}}`)
 	api.patch(t, "nodes", "", "n2", `{"status":{"addresses":[{"type":"InternalIP","address":"10.0.0.22"}]}}`, "status")
 	addRoute(t, "kyc", "192.0.2.12", "198.51.100.0/24")
 	await.True(t, "what was changed", func() bool {
@@ -148,6 +148,9 @@ func TestARefusedRouteStaysWhatItWas(t *testing.T) {
 	must(t, err)
 	var crd unstructured.Unstructured
 	must(t, crd.UnmarshalJSON([]byte(text)))
+	crd.SetResourceVersion("")
+	strict, err := crd.MarshalJSON()
+	must(t, err)
 	versions, _, err := unstructured.NestedSlice(crd.Object, "spec", "versions")
 	must(t, err)
 	versions[0].(map[string]any)["schema"] = map[string]any{"openAPIV3Schema": map[string]any{"type": "object", "x-kubernetes-preserve-unknown-fields": true}}
@@ -158,6 +161,7 @@ func TestARefusedRouteStaysWhatItWas(t *testing.T) {
 	kubectl(t, string(loose), "replace", "-f", "-")
 	t.Cleanup(func() {
 		kubectl(t, "", "delete", "egressroutes", "--all", "--wait=true") // they would not pass
+		kubectl(t, string(strict), "replace", "-f", "-")                 // Helm 4 does not overwrite kubectl's changes
 		must(t, install(context.WithoutCancel(t.Context())))
 	})
 
