@@ -37,7 +37,7 @@ func (r *Reporter) SendHellos(ctx context.Context) {
 		if len(previous.Stopped)+len(hello.Stopped) > 0 {
 			vips = append(vips, usedVIPs(plan)...)
 		}
-		vips = cluster.SortedAddrs(append(vips, vipsOfRoutes(plan, slices.Concat(previous.Problems, hello.Problems))...))
+		vips = cluster.SortedAddrs(append(vips, vipsOfRoutes(r.Routes(), slices.Concat(previous.Problems, hello.Problems))...))
 		// If the faults have changed, all hellos are due at once.
 		if !maps.Equal(previous.Stopped, hello.Stopped) || !slices.Equal(previous.Problems, hello.Problems) {
 			mu.Lock()
@@ -91,8 +91,8 @@ func (r *Reporter) hello(plan cluster.Plan) holderapi.Hello {
 }
 
 // vipsOfRoutes returns the VIPs of the routes that have the problems.
-func vipsOfRoutes(plan cluster.Plan, problems []cluster.Problem) (vips []netip.Addr) {
-	for _, r := range plan.Routes {
+func vipsOfRoutes(routes []cluster.PlannedRoute, problems []cluster.Problem) (vips []netip.Addr) {
+	for _, r := range routes {
 		if slices.ContainsFunc(problems, func(p cluster.Problem) bool { return p.Object.Name == r.Name }) {
 			vips = append(vips, r.VIPs...)
 		}

@@ -27,7 +27,9 @@ type Reporter struct {
 	Outages func() []cluster.Outage
 	// Problems returns the node's problems with routes.
 	Problems func() []cluster.Problem
-	Log      *slog.Logger
+	// Routes returns the current routes. Unlike Plan, it has them also after a failed apply, which is when there are problems.
+	Routes func() []cluster.PlannedRoute
+	Log    *slog.Logger
 
 	failedOver sync.Map // the VIPs that have failed over, and that ReportLost has yet to handle
 	tickets    sync.Map // by VIP; see StoreTicket
