@@ -127,8 +127,11 @@ func (s *scanner) scan(f io.Reader) (l FileStats, _ error) {
 			s.damaged = s.damaged || isDamagedRecord(text)
 			continue
 		}
-		if l.To = r.Time; l.From.IsZero() {
+		if l.From.IsZero() {
 			l.From, l.Gateway = r.Time, strings.Clone(r.Gateway)
+		}
+		if r.Time.After(l.To) { // a start record is written long after its time
+			l.To = r.Time
 		}
 		s.add(&r, line)
 	}
