@@ -13,6 +13,8 @@ import (
 	"time"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // previewer returns a function that runs `sallyport check --cluster` with the input and the arguments.
@@ -155,7 +157,9 @@ func TestManyPodsArePreviewedInTwiceTheTimeOfTheirList(t *testing.T) {
 	const many = 15_000
 	api, preview := admin(t), previewer(t)
 	t.Cleanup(func() {
-		must(t, api.Delete().Namespace("default").Resource("pods").Param("gracePeriodSeconds", "0").Do(context.Background()).Error())
+		await.Until(t, func() error { // the API server ends a request after a minute
+			return api.Delete().Namespace("default").Resource("pods").Param("gracePeriodSeconds", "0").Do(context.Background()).Error()
+		})
 	})
 	for n := range 150 {
 		api.addNode(t, n+1)
