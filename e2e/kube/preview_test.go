@@ -1,7 +1,6 @@
 package kube_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -14,7 +13,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/e2e/cluster"
 )
 
 // previewer returns a function that runs `sallyport check --cluster` with the input and the arguments.
@@ -155,12 +154,12 @@ spec: {template: {metadata: {annotations: {sallyport.dev/egress-routes: crm}}, s
 
 func TestManyPodsArePreviewedInTwiceTheTimeOfTheirList(t *testing.T) {
 	const many = 15_000
+	// Deleting so many pods takes minutes, so the test has a server of its own.
+	shared := server
+	t.Cleanup(func() { server = shared })
+	server = cluster.TestAPIServer(t)
+	must(t, install(t.Context()))
 	api, preview := admin(t), previewer(t)
-	t.Cleanup(func() {
-		await.Until(t, func() error { // the API server ends a request after a minute
-			return api.Delete().Namespace("default").Resource("pods").Param("gracePeriodSeconds", "0").Do(context.Background()).Error()
-		})
-	})
 	for n := range 150 {
 		api.addNode(t, n+1)
 	}
