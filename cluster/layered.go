@@ -61,7 +61,7 @@ func LayeredClassifier(name string, plan Plan, value func(PlannedRoute) uint32) 
 		case overlaps.mayGoFirst && len(overlaps.inside) > 0: // the common class goes first, which needs no copies
 			classesOfSet[i] = netfilter.Source{Class: common.class, Fallback: 1 + add(own)}
 		case overlaps.mayGoSecond: // the own class goes first, with copies of the common targets inside it
-			own = append(own, overlaps.inside...)
+			own = append(own, slices.Concat(overlaps.inside...)...)
 			// Restore the order of the routes and their destinations, which breaks ties.
 			slices.SortFunc(own, func(a, b rankedTarget) int {
 				return cmp.Or(cmp.Compare(slices.Index(routes, a.route), slices.Index(routes, b.route)), cmp.Compare(a.position, b.position))
@@ -86,6 +86,13 @@ type commonClass struct {
 	sorted []rankedTarget           // by address, and then the widest first
 	tiers  map[netip.Prefix][]uint8 // the Tier of each target, by CIDR
 	bits   []int                    // the prefix lengths, sorted
+	known  map[rank]overlap         // the results of overlapWithOne, because many tenants have one CIDR, such as 0.0.0.0/0
+}
+
+// rank is what decides whether a target wins over another.
+type rank struct {
+	cidr netip.Prefix
+	tier uint8
 }
 
 func byCIDR(t rankedTarget, p netip.Prefix) int {
@@ -93,7 +100,7 @@ func byCIDR(t rankedTarget, p netip.Prefix) int {
 }
 
 func newCommonClass(targets []rankedTarget, class int) *commonClass {
-	l := &commonClass{class: class, sorted: targets, tiers: map[netip.Prefix][]uint8{}}
+	l := &commonClass{class: class, sorted: targets, tiers: map[netip.Prefix][]uint8{}, known: map[rank]overlap{}}
 	slices.SortFunc(l.sorted, func(a, b rankedTarget) int { return byCIDR(a, b.CIDR) })
 	for _, t := range targets {
 		l.tiers[t.CIDR.Masked()] = append(l.tiers[t.CIDR.Masked()], t.Tier)
@@ -106,8 +113,8 @@ func newCommonClass(targets []rankedTarget, class int) *commonClass {
 
 // overlap says how a commonClass's targets relate to a class's own targets: those of its routes that are not common.
 type overlap struct {
-	// inside are the common targets whose CIDR lies in, or equals, that of an own target.
-	inside []rankedTarget
+	// inside are the runs of common targets whose CIDR lies in, or equals, that of an own target. No run is empty.
+	inside [][]rankedTarget
 	// mayGoFirst means that the common class may be looked up first, because no own target wins over a common one.
 	mayGoFirst bool
 	// mayGoSecond means that the common class may be looked up second, if the own class gets copies of the list inside. It is
@@ -117,30 +124,45 @@ type overlap struct {
 
 // overlapWith works out in which orders the common class and a class with the targets own may be looked up.
 func (l *commonClass) overlapWith(own []rankedTarget) overlap {
-	overlaps := overlap{mayGoFirst: true, mayGoSecond: true}
+	all := overlap{mayGoFirst: true, mayGoSecond: true}
 	for _, t := range own {
-		// First the common targets inside t. The common class may go first only if each wins over t: it has a longer prefix, and
-		// no higher Tier.
-		highestTier := t.Tier
-		first, _ := slices.BinarySearchFunc(l.sorted, t.CIDR, byCIDR)
-		for _, other := range l.sorted[first:] {
-			if !t.CIDR.Contains(other.CIDR.Addr()) {
-				break
-			}
-			overlaps.inside = append(overlaps.inside, other)
-			overlaps.mayGoFirst = overlaps.mayGoFirst && other.CIDR.Bits() > t.CIDR.Bits() && other.Tier <= t.Tier
-			highestTier = max(highestTier, other.Tier)
+		target := rank{t.CIDR, t.Tier}
+		one, known := l.known[target]
+		if !known {
+			one = l.overlapWithOne(target)
+			l.known[target] = one
 		}
-		// Then the wider common targets that contain t. Their prefix is shorter, so they win only by a lower Tier. For the common
-		// class to go first, they must all win. For it to go second, they must all lose.
-		for _, bits := range l.bits {
-			if bits >= t.CIDR.Bits() {
-				break
-			}
-			for _, tier := range l.tiers[netip.PrefixFrom(t.CIDR.Addr(), bits).Masked()] {
-				overlaps.mayGoFirst = overlaps.mayGoFirst && tier < t.Tier
-				overlaps.mayGoSecond = overlaps.mayGoSecond && tier >= highestTier
-			}
+		all.inside = append(all.inside, one.inside...)
+		all.mayGoFirst = all.mayGoFirst && one.mayGoFirst
+		all.mayGoSecond = all.mayGoSecond && one.mayGoSecond
+	}
+	return all
+}
+
+func (l *commonClass) overlapWithOne(t rank) overlap {
+	overlaps := overlap{mayGoFirst: true, mayGoSecond: true}
+	// First the common targets inside t. The common class may go first only if each wins over t: it has a longer prefix, and
+	// no higher Tier.
+	highestTier := t.tier
+	first, _ := slices.BinarySearchFunc(l.sorted, t.cidr, byCIDR)
+	end := first
+	for ; end < len(l.sorted) && t.cidr.Contains(l.sorted[end].CIDR.Addr()); end++ {
+		other := l.sorted[end]
+		overlaps.mayGoFirst = overlaps.mayGoFirst && other.CIDR.Bits() > t.cidr.Bits() && other.Tier <= t.tier
+		highestTier = max(highestTier, other.Tier)
+	}
+	if end > first {
+		overlaps.inside = [][]rankedTarget{l.sorted[first:end]}
+	}
+	// Then the wider common targets that contain t. Their prefix is shorter, so they win only by a lower Tier. For the common
+	// class to go first, they must all win. For it to go second, they must all lose.
+	for _, bits := range l.bits {
+		if bits >= t.cidr.Bits() {
+			break
+		}
+		for _, tier := range l.tiers[netip.PrefixFrom(t.cidr.Addr(), bits).Masked()] {
+			overlaps.mayGoFirst = overlaps.mayGoFirst && tier < t.tier
+			overlaps.mayGoSecond = overlaps.mayGoSecond && tier >= highestTier
 		}
 	}
 	return overlaps

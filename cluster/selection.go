@@ -22,6 +22,7 @@ type selection struct {
 	byName map[string]int
 	found  *problems // collects the problems
 
+	families               []families       // of each route
 	admits                 []matcher        // namespaceSelector of each route
 	routesByNamespaceLabel map[label][]int  // routes by the first of their namespaceSelector's labels
 	initialVerdicts        []verdict        // by route: notAdmitted if it requires a namespace label, else unevaluated
@@ -41,6 +42,14 @@ type selection struct {
 	missingRouteMentions map[string][]mention // the annotations that name a missing route, by that name
 
 	keyBuffer []byte // scratch buffer of podMatchIndex
+}
+
+// families says to which address families a route applies.
+type families struct{ v4, v6 bool }
+
+func familiesOf(r *Route) families {
+	hasHost := len(r.hosts) > 0 // a hostname may resolve to addresses of either family
+	return families{v4: hasHost || usesFamily(false, r.VIPs, r.Destinations), v6: hasHost || usesFamily(true, r.VIPs, r.Destinations)}
 }
 
 type namespace struct {
@@ -95,6 +104,7 @@ func newSelection(routes []*Route, namespaces []Namespace, found *problems) *sel
 	podLabelKeys := map[string]bool{}
 	for i, r := range routes {
 		s.byName[r.Name] = i
+		s.families = append(s.families, familiesOf(r))
 		s.admits[i] = compile(r.NamespaceSelector)
 		if required := s.admits[i].labels; len(required) > 0 {
 			s.routesByNamespaceLabel[required[0]] = append(s.routesByNamespaceLabel[required[0]], i)
@@ -330,11 +340,10 @@ func (s *selection) set(routes []int) *routeSet {
 	if set == nil {
 		set = &routeSet{all: routes}
 		for _, r := range routes {
-			// A hostname may resolve to addresses of either family.
-			if route := s.routes[r]; len(route.hosts) > 0 || usesFamily(false, route.VIPs, route.Destinations) {
+			if s.families[r].v4 {
 				set.v4 = append(set.v4, r)
 			}
-			if route := s.routes[r]; len(route.hosts) > 0 || usesFamily(true, route.VIPs, route.Destinations) {
+			if s.families[r].v6 {
 				set.v6 = append(set.v6, r)
 			}
 		}
