@@ -1,9 +1,10 @@
 package gateway
 
 import (
-	"net"
 	"net/netip"
 	"time"
+
+	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/cluster"
 )
@@ -34,11 +35,11 @@ func (a *applier) podMTU(plan cluster.Plan, ownEndpoint netip.Addr) int {
 
 // tunnelMTU returns 0 while the tunnel has no device.
 func (a *applier) tunnelMTU() int {
-	device, err := net.InterfaceByName(a.cfg.SNAT.Tunnel.Device)
+	device, err := netlink.LinkByName(a.cfg.SNAT.Tunnel.Device)
 	if err != nil {
 		return 0
 	}
-	return device.MTU
+	return device.Attrs().MTU
 }
 
 // followTunnelMTU asks for another apply (a run that writes the gateway's rules and routes) if the tunnel's MTU differs from
