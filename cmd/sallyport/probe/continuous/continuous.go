@@ -100,9 +100,9 @@ func Run(ctx context.Context, c Config) (Result, error) {
 			t.showGaps(time.Now())
 			attempt := t.attempt()
 			clients.Go(func() { // a lost SYN must not delay the next attempt
-				a, err := connect(ctx, c.To, attemptTimeout)
+				a, _ := connect(ctx, c.To, attemptTimeout) // a failed attempt has seen no source
 				if ctx.Err() == nil {
-					report(func() { t.recordAttempt(attempt, a.seen, err == nil && a.seen.IsValid(), time.Now()) })
+					report(func() { t.recordAttempt(attempt, a, time.Now()) })
 				}
 			})
 		}

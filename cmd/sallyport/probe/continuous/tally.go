@@ -65,12 +65,13 @@ func (t *tally) attempt() int {
 	return len(t.attempts) - 1
 }
 
-func (t *tally) recordAttempt(attempt int, seenSource netip.Addr, worked bool, now time.Time) {
+// recordAttempt counts a late handshake as lost. On a busy node, TCP's retransmission can come before the attempt's timer.
+func (t *tally) recordAttempt(attempt int, result connectResult, now time.Time) {
+	t.countSource(result.seen, now)
 	t.attempts[attempt] = lost
-	if worked {
+	if result.seen.IsValid() && result.took < attemptTimeout {
 		t.attempts[attempt] = answered
 		t.recordReply(t.newConns, now)
-		t.countSource(seenSource, now)
 	}
 }
 

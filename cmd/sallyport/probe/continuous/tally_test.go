@@ -21,7 +21,11 @@ func play(down func(tick int) bool, during func(t *tally, tick int, now time.Tim
 	for tick := 0; !t.finished(now) && (during == nil || !during(t, tick, now)); tick++ {
 		now = now.Add(interval)
 		t.showGaps(now)
-		t.recordAttempt(t.attempt(), vip, !down(tick), now)
+		result := connectResult{seen: vip}
+		if down(tick) {
+			result = connectResult{}
+		}
+		t.recordAttempt(t.attempt(), result, now)
 		if !down(tick) && t.longLived.broken == nil {
 			t.recordReply(t.longLived, now)
 		}
@@ -45,8 +49,11 @@ func TestTheVerdict(t *testing.T) {
 		during       func(*tally, int, time.Time) bool
 		fails, tells string
 	}{
-		"healthy":                      {down: between(0, 0), tells: "the server sees 192.0.2.10"},
-		"one failover":                 {down: between(100, 190), tells: "new: no reply\nkept: no reply\nnew: replies again after a gap of 9.0 s"},
+		"healthy":      {down: between(0, 0), tells: "the server sees 192.0.2.10"},
+		"one failover": {down: between(100, 190), tells: "new: no reply\nkept: no reply\nnew: replies again after a gap of 9.0 s"},
+		"a retransmission in the gap": {down: between(60, 140), during: at100(func(t *tally, now time.Time) {
+			t.recordAttempt(t.attempt(), connectResult{seen: vip, took: time.Second}, now)
+		})},
 		"a slow failover":              {down: between(100, 210), fails: "kept had a gap of 11.0 s"},
 		"a failover at the end":        {down: between(595, 620), tells: "after a gap of 2.5 s"},
 		"an outage at the end":         {down: between(598, 9999), fails: "new got no reply in the last 10.1 s"},
