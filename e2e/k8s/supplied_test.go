@@ -37,6 +37,9 @@ func TestSuppliedCNIs(t *testing.T) {
 			if !testing.Short() {
 				w.losesHolder()
 				w.policies()
+				if cni.SuppliedBy == cluster.CiliumEnv {
+					w.proxiesBusyFlow()
+				}
 			}
 			w.noProblem()
 			if steps := further[cni.Name]; steps != nil && !testing.Short() {
@@ -65,6 +68,36 @@ func (w *world) steersIPv6() {
 	w.remove(six)
 	w.kubectl("delete", "egressroute", "six")
 	w.deploy(bankApp)
+}
+
+// ciliumsProxy sends bank's datagrams to Cilium's DNS proxy, which is the only L7 proxy that runs without Envoy.
+const ciliumsProxy = `apiVersion: cilium.io/v2
+kind: CiliumNetworkPolicy
+metadata: {name: proxy}
+spec:
+  endpointSelector: {matchLabels: {app: bank}}
+  egress:
+  - {toCIDR: [%[1]s/32], toPorts: [{ports: [{port: "%[2]d", protocol: TCP}]}]}
+  - {toCIDR: [%[1]s/32], toPorts: [{ports: [{port: "%[3]d", protocol: UDP}], rules: {dns: [{matchPattern: "*"}]}}]}
+`
+
+// proxiesBusyFlow checks that a new L7 policy takes a flow off the fast path. The proxy passes on none of its datagrams.
+func (w *world) proxiesBusyFlow() {
+	w.t.Helper()
+	w.beside(bankApp)
+	w.apply(fmt.Sprintf(ciliumsProxy, partner, lab.TCPPort, lab.UDPPort))
+	for _, p := range w.pods(bankApp) {
+		w.await(func() error {
+			echo := w.heardOf(p, time.Now().Add(-3*time.Second)).Echo
+			if len(echo.Sources()) > 0 || echo.Lost() == 0 {
+				return fmt.Errorf("the datagrams of %s pass the proxy by", p.name)
+			}
+			return nil
+		})
+	}
+	w.seen(bankApp, asVIP)
+	w.kubectl("delete", "ciliumnetworkpolicy", "proxy")
+	w.beside(bankApp)
 }
 
 const ciliumsGateway = `apiVersion: cilium.io/v2
