@@ -112,9 +112,7 @@ func TestIPv4RoutesWorkWhereIPv6ComesFirst(t *testing.T) {
 	for j := 1; j <= 2; j++ {
 		w.seenEventually(selected(j), partner, theVIP)
 		w.sees(unselected(j), lab.PublicAddr, lab.OutsideAddr(j))
-		if w.Options.Cilium != "" {
-			w.says(lab.Agent, j, "--fast-path", "Cilium")
-		} else if s := w.status(lab.Agent, j); len(s.Problems) > 0 {
+		if s := w.status(lab.Agent, j); len(s.Problems) > 0 {
 			t.Errorf("problems on n%d: %v", j, s.Problems)
 		}
 	}
