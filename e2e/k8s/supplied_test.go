@@ -13,7 +13,10 @@ import (
 // TestSuppliedCNIs runs beside the real Cilium and a current Calico, with the values that the chart detects. It skips a CNI whose
 // programs the user has not supplied. With -short it ends after the acceptance test.
 func TestSuppliedCNIs(t *testing.T) {
-	further := map[string]func(*world){"Cilium eBPF": (*world).migrates, "Calico eBPF": (*world).withoutNATOutgoing}
+	further := map[string][]func(*world){
+		"Cilium eBPF": {(*world).migrates},
+		"Calico eBPF": {(*world).withHostEndpoints, (*world).withoutNATOutgoing},
+	}
 	for _, cni := range cluster.Supplied() {
 		t.Run(cni.Name, func(t *testing.T) {
 			if err := cni.Missing(); err != nil {
@@ -44,7 +47,9 @@ func TestSuppliedCNIs(t *testing.T) {
 			w.noProblem()
 			if steps := further[cni.Name]; steps != nil && !testing.Short() {
 				w.remove(app{name: "shop"})
-				steps(w)
+				for _, step := range steps {
+					step(w)
+				}
 			}
 			w.noLeak()
 			w.oneHolder()
@@ -155,6 +160,30 @@ func (w *world) lostNone(p pod, since time.Time, source netip.Addr) {
 		}
 		return nil
 	})
+}
+
+const hostEndpoint = `{apiVersion: crd.projectcalico.org/v1, kind: HostEndpoint, metadata: {name: %[1]s},
+  spec: {node: %[1]s, interfaceName: "*", expectedIPs: [%[2]s], profiles: [projectcalico-default-allow]}}`
+
+// withHostEndpoints moves busy connections to a holder whose Calico has not seen them begin, and checks the host's traffic.
+func (w *world) withHostEndpoints() {
+	for _, j := range w.everyNode() {
+		w.apply(fmt.Sprintf(hostEndpoint, lab.NodeName(j), lab.OutsideAddr(j)))
+	}
+	w.remove(bankApp)
+	l := w.load()
+	w.beside(l.app)
+	w.kubectl("sallyport", "handover", theVIP.String())
+	w.beside(l.app)
+	moved := time.Now()
+	l.goesOn(w.everyNode()...)
+	l.kept(w.everyNode()...)
+	for _, p := range l.pods {
+		if lost := w.heardOf(p, l.since).Echo.Between(l.since, moved).Lost(); lost > 0 {
+			w.t.Errorf("%s has lost %d datagrams", p.name, lost)
+		}
+	}
+	w.kubectl("delete", "hostendpoints", "--all")
 }
 
 // withoutNATOutgoing makes Calico's eBPF data plane forward the pods' packets past netfilter. Selected pods must keep the VIP, and
