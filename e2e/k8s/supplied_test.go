@@ -14,7 +14,7 @@ import (
 // programs the user has not supplied. With -short it ends after the acceptance test.
 func TestSuppliedCNIs(t *testing.T) {
 	further := map[string][]func(*world){
-		"Cilium eBPF": {(*world).migrates},
+		"Cilium eBPF": {(*world).proxiesBusyFlow, (*world).migrates},
 		"Calico eBPF": {(*world).withHostEndpoints, (*world).withoutNATOutgoing},
 	}
 	for _, cni := range cluster.Supplied() {
@@ -40,9 +40,6 @@ func TestSuppliedCNIs(t *testing.T) {
 			if !testing.Short() {
 				w.losesHolder()
 				w.policies()
-				if cni.SuppliedBy == cluster.CiliumEnv {
-					w.proxiesBusyFlow()
-				}
 			}
 			w.noProblem()
 			if steps := further[cni.Name]; steps != nil && !testing.Short() {
