@@ -20,7 +20,6 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
@@ -326,10 +325,7 @@ func TestANodeWithoutIPv4GetsTheAddressesOfADualStackRoute(t *testing.T) {
 	_, err = w.StartAgent(2, "--node-ip", own.String())
 	w.must(err)
 	w.moving()
-	w.await(func() error {
-		_, err := w.Exec("n2", "nft", "list", "table", "ip6", steer.TableName)
-		return err
-	})
+	w.logs(lab.Agent, 2, "steering is in place") // it never becomes ready
 	for name, addr := range map[string]netip.Addr{theHost: partner6, "eu1.pay.example": lab.Twin(lab.PublicAddr)} {
 		w.await(func() error {
 			got, err := w.resolver(selected(2), "udp").lossy().both(name)
