@@ -18,18 +18,16 @@ func namesOneHost(entry *cluster.Destination) bool {
 	return entry.Host != "" || (entry.CIDR.IsSingleIP() && len(entry.Ports) > 0)
 }
 
-// promises reports whether the host that the entry names should answer at the port. Those are the ports that the entry lists
-// one by one, and those that have answered at any of the host's addresses. If none has, the pods' attempts have to tell.
+// promises reports whether the host that the entry names should answer at the port. Those are the ports that have answered at any
+// of the host's addresses. If none has, they are those that the entry lists one by one, and those to which the pods return.
 func (h *history) promises(entry *cluster.Destination, port uint16, now time.Time) bool {
-	if slices.Contains(entry.Ports, cluster.Port{Protocol: cluster.TCP, First: port, Last: port}) {
-		return true
-	}
 	for to := range h.known {
 		if to.Port() == port {
 			return true
 		}
 	}
-	return len(h.known) == 0 && h.countsGuess(port, now)
+	isListed := slices.Contains(entry.Ports, cluster.Port{Protocol: cluster.TCP, First: port, Last: port})
+	return len(h.known) == 0 && (isListed || h.countsGuess(port, now))
 }
 
 // countsGuess records an attempt to a port of a host that has never answered, and reports whether it counts. A client returns

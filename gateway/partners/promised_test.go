@@ -29,6 +29,7 @@ func TestWhichSilenceNeedsNoEarlierAnswer(t *testing.T) {
 	const host = "api.example"
 	https := cluster.Port{Protocol: cluster.TCP, First: 443, Last: 443}
 	all := cluster.Port{Protocol: cluster.TCP, First: 1, Last: 65535}
+	neverOpen := cluster.Port{Protocol: cluster.TCP, First: closed.to.Port(), Last: closed.to.Port()}
 	tries := func(h *holder) { h.run(time.Minute, nil, bank) }
 	scans := func(h *holder) {
 		for i := range uint16(300) {
@@ -53,6 +54,10 @@ func TestWhichSilenceNeedsNoEarlierAnswer(t *testing.T) {
 		"a scan of a hostname": {entry(host, bank), scans, false},
 		"a scan of a range":    {entry("", bank, all), scans, false},
 		"a closed port of a hostname": {entry(host, bank), func(h *holder) {
+			h.run(0, []target{bank})
+			h.run(time.Hour, nil, closed)
+		}, false},
+		"a listed port that never was open": {entry("", bank, https, neverOpen), func(h *holder) {
 			h.run(0, []target{bank})
 			h.run(time.Hour, nil, closed)
 		}, false},
