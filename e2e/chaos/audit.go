@@ -56,42 +56,49 @@ type auditor struct {
 	claims  map[capturedFlow][]claim
 }
 
-// startAuditor begins the capture, and the traffic that nobody answers.
-func startAuditor(ctx context.Context, w *world) (*auditor, error) {
+// startAuditor begins the capture.
+func startAuditor(w *world) (*auditor, error) {
 	a := &auditor{world: w, began: time.Now(), packets: map[capturedFlow][]time.Time{}, claims: map[capturedFlow][]claim{}}
 	stopCapture, err := w.WatchPartner(a.arrived)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	var sender sync.WaitGroup
-	sender.Go(func() { reconcile.Every(ctx, time.Second/2, a.sendOneWay) })
 	a.stop = func() {
-		cancel()
-		sender.Wait()
+		for _, stop := range w.stopOneWay {
+			stop()
+		}
 		stopCapture()
 	}
 	return a, nil
 }
 
+// startOneWay begins a node's traffic that nobody answers.
+func (w *world) startOneWay(j int) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var sender sync.WaitGroup
+	sender.Go(func() { reconcile.Every(ctx, time.Second/2, func(context.Context) { w.sendOneWay(j) }) })
+	return func() {
+		cancel()
+		sender.Wait()
+	}
+}
+
 // sendOneWay sends a datagram of a lasting flow, and one of a new flow. A pod that is down sends none.
-func (a *auditor) sendOneWay(context.Context) {
-	for _, j := range a.world.Options.GatewayNodes {
-		ns, err := a.world.Namespace(selected(j))
-		if err != nil {
-			continue
-		}
-		to := net.UDPAddrFromAddrPort(netip.AddrPortFrom(lab.PartnerAddr, uint16(oneWayPort+j)))
-		for _, port := range []int{oneWayPort, 0} {
-			_ = ns.Do(func() error {
-				conn, err := net.DialUDP("udp", &net.UDPAddr{Port: port}, to)
-				if err == nil {
-					_, err = conn.Write([]byte("line"))
-					_ = conn.Close()
-				}
-				return err
-			})
-		}
+func (w *world) sendOneWay(j int) {
+	ns, err := w.Namespace(selected(j))
+	if err != nil {
+		return
+	}
+	to := net.UDPAddrFromAddrPort(netip.AddrPortFrom(lab.PartnerAddr, uint16(oneWayPort+j)))
+	for _, port := range []int{oneWayPort, 0} {
+		_ = ns.Do(func() error {
+			conn, err := net.DialUDP("udp", &net.UDPAddr{Port: port}, to)
+			if err == nil {
+				_, err = conn.Write([]byte("line"))
+				_ = conn.Close()
+			}
+			return err
+		})
 	}
 }
 

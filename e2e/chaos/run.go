@@ -96,7 +96,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	var auditor *auditor
 	if o.Audit {
-		if auditor, err = startAuditor(ctx, w); err != nil {
+		if auditor, err = startAuditor(w); err != nil {
 			return err
 		}
 		defer auditor.stop()

@@ -59,6 +59,7 @@ type world struct {
 	*lab.Lab
 	arp        *lab.ARPWatch
 	talkers    map[int]*talker // by node; none for one whose pods are new
+	stopOneWay map[int]func()  // by node, if the run is audited
 	generation map[int]int
 	router     router
 	audited    bool // the routes have audit: true
@@ -81,7 +82,7 @@ func build(ctx context.Context, o lab.Options, p Plan) (_ *world, err error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &world{Lab: l, talkers: map[int]*talker{}, generation: map[int]int{}, audited: p.Audit}
+	w := &world{Lab: l, talkers: map[int]*talker{}, stopOneWay: map[int]func(){}, generation: map[int]int{}, audited: p.Audit}
 	errs := []error{w.writeRoutes(""), w.labelGateways()}
 	for j := 1; j <= w.Options.Nodes; j++ {
 		errs = append(errs, w.Annotate(selected(j), allRoutes))
@@ -137,16 +138,23 @@ func (w *world) talk(j int) error {
 		w.generation[j] = max(w.generation[j], g)
 	}
 	t, err := talk(w.Lab, j, w.generation[j])
-	if err == nil {
-		w.talkers[j] = t
+	if err != nil {
+		return err
 	}
-	return err
+	w.talkers[j] = t
+	if w.audited {
+		w.stopOneWay[j] = w.startOneWay(j)
+	}
+	return nil
 }
 
 func (w *world) hangUp(j int) {
 	if t := w.talkers[j]; t != nil {
 		t.hangUp()
 		delete(w.talkers, j)
+		if w.audited {
+			w.stopOneWay[j]()
+		}
 	}
 }
 
