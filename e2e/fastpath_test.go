@@ -24,14 +24,24 @@ var fastPath = []string{"--fast-path"}
 // enough packets show that a connection goes beside netfilter.
 const enough = 100
 
+// fastPathOf awaits that a program's fast path is on, and returns its counters. An agent loads it after it has become ready.
+func (w *world) fastPathOf(role lab.Role, j int) (counters status.FastPath) {
+	w.t.Helper()
+	w.await(func() error {
+		s := w.status(role, j)
+		if s.FastPath == nil || !s.FastPath.On {
+			return fmt.Errorf("the fast path of the %s of n%d is off: %+v, %v", role, j, s.FastPath, s.Problems)
+		}
+		counters = *s.FastPath
+		return nil
+	})
+	return counters
+}
+
 // besideAt gives what a gateway says that went beside netfilter.
 func (w *world) besideAt(j int) status.FastPath {
 	w.t.Helper()
-	s := w.status(lab.Gateway, j)
-	if s.FastPath == nil || !s.FastPath.On {
-		w.t.Fatalf("the gateway of n%d does not say that packets go beside netfilter: %+v, %v", j, s.FastPath, s.Problems)
-	}
-	return *s.FastPath
+	return w.fastPathOf(lab.Gateway, j)
 }
 
 // passesBeside waits until enough packets more went each way through the gateway of a node, and looks that
@@ -54,11 +64,7 @@ func (w *world) passesBeside(j int) {
 // beside gives what an agent says that went beside netfilter.
 func (w *world) beside(j int) status.FastPath {
 	w.t.Helper()
-	f := w.status(lab.Agent, j).FastPath
-	if f == nil || !f.On {
-		w.t.Fatalf("the agent of n%d does not say that packets go beside netfilter: %+v, %v", j, f, w.status(lab.Agent, j).Problems)
-	}
-	return *f
+	return w.fastPathOf(lab.Agent, j)
 }
 
 // goesBeside waits until enough packets more went each way.
