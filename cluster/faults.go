@@ -101,12 +101,6 @@ type Harm struct {
 	Total bool
 }
 
-// AsTotal returns the harm with Total set.
-func (h Harm) AsTotal() Harm {
-	h.Total = true
-	return h
-}
-
 // Affects reports whether the harm concerns the VIP.
 func (h Harm) Affects(vip netip.Addr) bool { return !h.To.IsValid() || h.To.Contains(vip) }
 

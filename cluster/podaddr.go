@@ -60,8 +60,7 @@ func (f nonPodAddrs) describe(a netip.Addr) string {
 }
 
 // podAddrs returns the addresses of the pods that run on the pod network, sorted by address and then by pod. It also reports
-// mistakes in the pods' annotations, and selected pods whose traffic cannot use a VIP. s.found collects those Problems. Its
-// methods bypass and drop name a Problem's effect on the traffic.
+// mistakes in the pods' annotations, and selected pods whose traffic cannot use a VIP. s.found collects those Problems.
 func (s *selection) podAddrs(pods []Pod, nonPod nonPodAddrs) []podAddr {
 	addrs := make([]podAddr, 0, len(pods))
 	for i := range pods {

@@ -204,8 +204,7 @@ func (s *Service) Confirm(ctx context.Context, vip netip.Addr, claim dnscache.Cl
 	return s.Store.Confirm(ctx, vip, claim, s.holderClient(vip))
 }
 
-// RouteProblems returns this node's problems with routes. Most are about FQDN
-// destinations.
+// RouteProblems returns this node's problems with routes. Most are about FQDN destinations.
 func (s *Service) RouteProblems() []cluster.Problem {
 	s.mu.Lock()
 	routes, inspectErr := s.routes, errors.Join(s.listening.Err(), s.tableErr)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -22,9 +21,7 @@ const notPreviewed = "nothing was previewed: correct the manifests first"
 // finish prints the answer, and returns the error that gives the exit status.
 func (p *previewFlags) finish(cmd *cobra.Command, a previewAnswer) error {
 	if p.output == "json" {
-		enc := json.NewEncoder(cmd.OutOrStdout())
-		enc.SetIndent("", "  ")
-		if err := enc.Encode(a); err != nil {
+		if err := printJSON(cmd.OutOrStdout(), a); err != nil {
 			return err
 		}
 	} else {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -79,9 +78,7 @@ func (c *clusterStatusFlags) run(cmd *cobra.Command, output string) error {
 	}
 	switch output {
 	case "json":
-		enc := json.NewEncoder(cmd.OutOrStdout())
-		enc.SetIndent("", "  ")
-		return enc.Encode(o)
+		return printJSON(cmd.OutOrStdout(), o)
 	case "text":
 		return printOverview(cmd.OutOrStdout(), o, c.pods, time.Now())
 	}

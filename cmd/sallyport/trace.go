@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -74,9 +73,7 @@ The exit status is 0 if all steps pass, 1 if a step is wrong, and 2 if a step co
 			}
 			switch t.output {
 			case "json":
-				enc := json.NewEncoder(cmd.OutOrStdout())
-				enc.SetIndent("", "  ")
-				err = enc.Encode(r)
+				err = printJSON(cmd.OutOrStdout(), r)
 			default:
 				printTrace(reportWriter(cmd.OutOrStdout(), t.asksCluster(cmd)), r)
 			}

@@ -3,7 +3,6 @@ package partners
 import (
 	"fmt"
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -47,5 +46,5 @@ func (all cutLists) problems(gateway cluster.Object, held map[netip.Addr]bool, n
 		problems = append(problems, cluster.PartnerListCut.On(gateway, fmt.Sprintf(
 			"its list of failing partners is cut, and lacks %d of those that %s has found: %s", c.lacking, c.holder, advice)))
 	}
-	return slices.Compact(cluster.SortProblems(problems))
+	return cluster.SortProblems(problems)
 }

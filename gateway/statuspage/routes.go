@@ -20,8 +20,8 @@ type Route struct {
 	Packets uint64   `json:"packets"`
 	Bytes   uint64   `json:"bytes"`
 
-	// Partner is status.RouteHealth.Partner. Unanswered counts the route's connections through this gateway, if none has ever
-	// been answered.
+	// Partner is status.RouteHealth.Partner. Unanswered counts the route's connections through this gateway. It is 0 after
+	// the first reply.
 	Partner      string       `json:"partner,omitempty"`
 	Unanswered   uint64       `json:"unanswered,omitempty"`
 	Destinations List[string] `json:"destinations"` // CIDRs and hostnames, for the filter
