@@ -12,7 +12,7 @@ import (
 // can still list the deleted pod, so the node's interfaces and kernel routes decide who owns an address. The first result is the
 // node's pods, each with only the addresses that it still owns. The second is the "outliers": the pod addresses and subnets that
 // lie outside the node's pod CIDRs.
-func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod) ([]cluster.Pod, cluster.OutlierAddrs) {
+func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod, bystanders []cluster.Arrival) ([]cluster.Pod, cluster.OutlierAddrs) {
 	// network says which interface or kernel route leads to each pod address.
 	network := a.podLinks.Follow(append(cluster.AddrsOf(pods), a.outliers.Addrs()...), cluster.SubnetsOf(pods)...)
 	// Add the interfaces that only the BPF programs know, as with Cilium. AddPodLinks returns true if one of them has been
@@ -21,7 +21,8 @@ func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod) ([
 	if a.dataPlane.AddPodLinks(network) {
 		a.loop.Kick()
 	}
-	network.NoPodSinceBoot = a.gate.Closed() // the gate is the CNI plugin that makes pods wait after a boot
+	network.NoPodSinceBoot = a.gate.Closed() // the gate is the CNI plugin that makes selected pods wait
+	network.Bystanders = bystanders
 	update := a.addrOwners.Update(pods, network, a.view.Live(), time.Now())
 	for _, ownership := range update.Lost {
 		a.log.Info("the pod's interface or route is gone: treating its address as unknown until the API server reports its owner", "address", ownership.Addr, "pod", ownership.Pod)

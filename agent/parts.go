@@ -135,15 +135,3 @@ func (a *Agent) hostPart() part {
 		},
 	}
 }
-
-// gatePart works with Sallyport's CNI plugin. The plugin is a "gate": after a boot, it makes pods wait for the rules. It also
-// tells the agent of each new pod.
-func (a *Agent) gatePart() part {
-	return part{
-		Tasks: []task.Task{
-			{Name: "gate", Run: a.gate.Run},
-			{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.handleNewPod) }},
-		},
-		Problems: sources{a.gate.Problems},
-	}
-}

@@ -64,11 +64,11 @@ func (a *Agent) describeNode(run *applyRun, v6 bool) (steer.Node, []cluster.Prob
 	pods := cluster.NewUnknownPodRanges(run.snap, a.cfg.NodeName, v6, run.local.Pods, a.dataPlane.PodCIDRs())
 	pods = pods.WithOutliers(cluster.OutlierAddrs{Subnets: run.outlierAddrs.Subnets}, v6)
 	problems := pods.Problems(run.snap.Routes, a.cfg.NodeName, v6)
-	pods = pods.WithOutliers(run.outlierAddrs, v6)
+	pods = pods.WithOutliers(run.outlierAddrs, v6).WithKnown(run.unlistedBystanders, v6)
 	view := cluster.NodeView{Snapshot: run.local, IPv6: v6, Plan: run.rulesPlan.Of(v6), PlanProblems: run.planProblems, PodRanges: pods}
 	return steer.Node{
 		Tunnel: run.tunnel, IPv6: v6, Plan: run.plan.Of(v6), Holds: view.Holds(), Pods: pods,
 		VIPs: tunnel.OfFamily(v6, run.policyRoutes), Marked: a.ctMarks.Get(), Grace: run.grace,
-		APIServers: run.local.APIServers, ContainerNetworks: a.exemptNetworks, IPVS: isIPVSLoaded(),
+		HolderAPIPort: a.cfg.Names.Port, APIServers: run.local.APIServers, ContainerNetworks: a.exemptNetworks, IPVS: isIPVSLoaded(),
 	}, problems
 }

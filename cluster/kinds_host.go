@@ -32,6 +32,16 @@ var (
 		Meaning: "the CNI plugin cannot be installed",
 		Fix:     "check --cni-conf-dir and --cni-bin-dir",
 	})
+	CNITokenMissing = declare(ProblemKind{
+		Code: "cni-token-missing", Reason: Misconfigured,
+		Meaning: "an agent cannot renew the CNI plugin's token",
+		Fix:     "let the agents create tokens of the service account --cni-account",
+	})
+	CNIPluginCarried = declare(ProblemKind{
+		Code: "cni-plugin-carried", Reason: Misconfigured,
+		Meaning: "the CNI's own configuration lacks a plugin that other software had added to Sallyport's copy",
+		Fix:     "restart the pods that install that plugin",
+	})
 	CNIFilesVolatile = declare(ProblemKind{
 		Code: "cni-files-volatile", Reason: Misconfigured,
 		Meaning: "the CNI directories do not survive a reboot",

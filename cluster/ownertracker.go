@@ -41,9 +41,10 @@ type PodLink struct {
 type NodeNetwork struct {
 	LinkOf     map[netip.Addr]PodLink // the interface of each pod address
 	Interfaces map[int]bool           // the indexes of all interfaces
-	// NoPodSinceBoot means that no pod has been allowed to start since the node booted. Every pod address in the cluster state
-	// is then from before the boot, and may go to another pod.
+	// NoPodSinceBoot means that no pod has been allowed to start since the node booted, except the Bystanders. Every other pod
+	// address in the cluster state is then from before the boot, and may go to another pod.
 	NoPodSinceBoot bool
+	Bystanders     []Arrival
 }
 
 // lostAddr records that a pod's interface or route is gone.
@@ -90,6 +91,8 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, podsAreCurrent bo
 		if p.HostNetwork || p.Ended {
 			continue
 		}
+		isThePod := func(b Arrival) bool { return b.UID == p.UID }
+		fromBeforeBoot := network.NoPodSinceBoot && !slices.ContainsFunc(network.Bystanders, isThePod)
 		// kept collects the addresses that the pod still owns. It stays p.Addrs, without a copy, until the first one is lost.
 		kept, lostAny := p.Addrs, false
 		keep := func(addr netip.Addr) {
@@ -99,7 +102,7 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, podsAreCurrent bo
 		}
 		for i, addr := range p.Addrs {
 			currentLink, seen := network.LinkOf[addr]
-			if !seen && !t.addrs[addr] && !network.NoPodSinceBoot { // the network has never shown the address
+			if !seen && !t.addrs[addr] && !fromBeforeBoot { // the network has never shown the address
 				keep(addr)
 				continue
 			}
@@ -147,7 +150,7 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, podsAreCurrent bo
 				if seen && podsAreCurrent && !p.Terminating && (out.RecheckIn == 0 || RegainAfter < out.RecheckIn) {
 					out.RecheckIn = RegainAfter
 				}
-			case !hasLink && network.NoPodSinceBoot: // the address is from before the boot
+			case !hasLink && fromBeforeBoot:
 				loss = &lostAddr{other: currentLink, since: now}
 				out.RecheckIn = cmp.Or(out.RecheckIn, RegainAfter)
 			case !hasLink && seen: // the network shows the address for the first time

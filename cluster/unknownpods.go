@@ -52,6 +52,14 @@ func NewUnknownPodRanges(s Snapshot, node string, v6 bool, pods []Pod, ranges []
 	return h
 }
 
+// WithKnown returns h with the addresses of one family added to Known.
+func (h UnknownPodRanges) WithKnown(addrs []netip.Addr, v6 bool) UnknownPodRanges {
+	if len(addrs) > 0 {
+		h.Known = SortedAddrs(slices.Concat(h.Known, addrsOfFamily(v6, addrs)))
+	}
+	return h
+}
+
 // largestNamespaces returns the MaxCountedNamespaces namespaces with the most addresses, sorted by name.
 func largestNamespaces(v6 bool, pods []Pod) []NamespaceAddrs {
 	of := map[string][]netip.Addr{}
@@ -93,14 +101,14 @@ func (h UnknownPodRanges) Problems(routes []Route, node string, v6 bool) []Probl
 	case len(h.Ranges) == 0 && len(h.Known) == 0:
 	case len(h.Ranges) == 0:
 		found.add(nodeObject(node), "spec.podCIDRs", PodCIDRUnknown,
-			"the node has no pod CIDR, so new pods wait while the agent is down, or without the CNI plugin use the node's IP at first: give the agent --pod-cidr, or set the Node's podCIDRs")
+			"the node has no pod CIDR, so without the CNI plugin new pods use the node's IP at first: give the agent --pod-cidr, or set the Node's podCIDRs")
 	case len(outside) > 0:
 		var ranges []string
 		for _, r := range h.Ranges {
 			ranges = append(ranges, r.String())
 		}
 		found.add(nodeObject(node), "spec.podCIDRs", PodCIDRUnknown,
-			"%s is outside the node's pod CIDR %s, so new pods there wait while the agent is down, or without the CNI plugin use the node's IP at first: "+
+			"%s is outside the node's pod CIDR %s, so without the CNI plugin new pods there use the node's IP at first: "+
 				"give the agent --pod-cidr with all CIDRs that this node's pods use",
 			describeAddrs(outside), strings.Join(ranges, ","))
 	}

@@ -98,7 +98,7 @@ func TestAReusedAddressIsSteeredBesideCilium(t *testing.T) {
 	for _, mode := range ciliumModes(variants(0, []lab.CiliumMode{lab.CiliumDefault, lab.CiliumTunnel})) {
 		w := prepareFor(t, lab.Options{Cilium: mode, Nodes: 2, GatewayNodes: []int{1}}, families)
 		w.begin()
-		mark := w.restartWithCNIPlugin(2)
+		plugin := w.restartWithCNIPlugin(2)
 		old, err := w.Pod(unselected(2))
 		w.must(err)
 		addr, terminating := old.Addr, old.Manifest()
@@ -109,22 +109,21 @@ func TestAReusedAddressIsSteeredBesideCilium(t *testing.T) {
 		pending := successor.Manifest()
 		pending.Addr = netip.Addr{}
 		w.must(w.Manifests.WritePod(pending))
-		cni.PluginConf{MarkerFile: mark}.Announce(cluster.Arrival{UID: successor.UID, Addrs: []netip.Addr{addr, lab.Twin(addr)}})
+		plugin.Announce(cluster.Arrival{UID: successor.UID, Addrs: []netip.Addr{addr, lab.Twin(addr)}})
 		w.awaitSelected(2, "heir", true) // the plugin does not wait for a stalled machine
 		w.seenEventually("heir", partner, theVIP)
 		w.noLeak()
 	}
 }
 
-// restartWithCNIPlugin returns the plugin's mark, once the new agent of node j lets pods start.
-func (w *world) restartWithCNIPlugin(j int) (mark string) {
+// restartWithCNIPlugin returns the plugin's configuration, once the new agent of node j lets pods start.
+func (w *world) restartWithCNIPlugin(j int) cni.PluginConf {
 	w.t.Helper()
 	w.must(w.agent(j).Stop())
-	dir := w.t.TempDir()
-	_, err := w.StartAgent(j, "--cni-conf-dir", dir, "--cni-bin-dir", dir, "--run-dir", dir)
+	_, err := w.Runtime(j).StartAgent()
 	w.must(err)
-	w.await(cni.MarkerFile(dir + "/steering").Check)
-	return dir + "/steering"
+	w.await(w.Runtime(j).Gated)
+	return w.Runtime(j).Plugin()
 }
 
 // tunUplink joins node j and the router by two tun devices, and routes the node's traffic to one address through them.

@@ -3,7 +3,6 @@ package e2e
 import (
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -24,13 +23,11 @@ func TestNothingLeaksWithoutTheProgramsBesideCilium(t *testing.T) {
 			w.must(err)
 			_, err = w.StartAgent(2)
 			w.must(err)
-			cni := t.TempDir()
-			agent, err := w.StartWithout("bpf", lab.Agent, 1, "--cni-conf-dir", cni, "--cni-bin-dir", cni, "--run-dir", cni)
+			flags, err := w.Runtime(1).Install()
 			w.must(err)
-			w.await(func() error { // the CNI plugin lets pods start
-				_, err := os.Stat(cni + "/steering")
-				return err
-			})
+			agent, err := w.StartWithout("bpf", lab.Agent, 1, flags...)
+			w.must(err)
+			w.await(w.Runtime(1).Gated)
 			w.says(lab.Agent, 1, "EgressRoute payments", "bypasses netfilter is blocked")
 			w.await(w.ready(lab.Agent, 2))
 			w.young("young", 1)

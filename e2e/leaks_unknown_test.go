@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/await"
@@ -79,21 +78,19 @@ func TestLeaksOfARoutedPodOutsideThePodCIDRAreHeld(t *testing.T) {
 	w := longLeakTest(t)
 	w.createRoute(noTimestamp)
 	w.runAgent()
-	link := cni.PluginConf{MarkerFile: w.restartWithCNIPlugin(2)}
+	plugin := w.restartWithCNIPlugin(2)
 	pod, err := w.AddPod(lab.PodSpec{Name: "new", Node: 2, Unlisted: true})
 	w.must(err)
 	addrs := []netip.Addr{netip.MustParseAddr("10.99.0.5")}
 	w.readdress(pod, addrs[0])
 	w.seenEventually("new", lab.PublicAddr, w.NodeIP(2))
 
-	starts := func() error {
-		return link.CheckAddrs(cni.StartingPod{Namespace: "default", Name: "new", UID: pod.UID}, addrs)
-	}
-	if starts() == nil {
+	arrival := cluster.Arrival{UID: pod.UID, Addrs: addrs}
+	if plugin.ReadRules().Cover(arrival) {
 		t.Fatal("the plugin lets the pod start before the agent has heard of it")
 	}
-	link.Announce(cluster.Arrival{UID: pod.UID, Addrs: addrs})
-	w.await(starts)
+	plugin.Announce(arrival)
+	await.True(t, "the pod may start", func() bool { return plugin.ReadRules().Cover(arrival) })
 	await.True(t, "the pod is held", func() bool {
 		if as, err := w.SeenAs("new", lab.PublicAddr, 300*time.Millisecond); err == nil {
 			t.Fatalf("the pod has reached the partner as %s", as)

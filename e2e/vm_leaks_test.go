@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"net/netip"
 	"strings"
 	"testing"
@@ -96,4 +97,10 @@ func TestVMFlushLeaksNothing(t *testing.T) {
 
 	w.must(w.agent(2).Kill())
 	await.True(t, "the guard has ended with the agent", func() bool { return !strings.Contains(w.run("n2", "nft list tables"), steer.GuardName) })
+}
+
+func TestVMOnlyBystandersStartWithoutTheAgent(t *testing.T) {
+	for _, mode := range []lab.CiliumMode{"", lab.CiliumTunnel} {
+		t.Run(cmp.Or(string(mode), "bridge"), func(t *testing.T) { newGateWorld(t, mode).onlyBystandersStartWithoutTheAgent() })
+	}
 }

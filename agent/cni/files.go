@@ -1,23 +1,50 @@
 package cni
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
 
+	"github.com/sallyport/sallyport/cluster/savedview"
 	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/safefile"
 )
 
-// Helpers for the files that this package writes to the CNI's directories.
+// exists does not follow a symlink, whose target may exist only in the node's root file system.
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
 
-// modeOf returns the permissions of a file, or 0600 if it cannot read them, as when the file has just been removed.
-func modeOf(file string) fs.FileMode {
-	info, err := os.Stat(file)
-	if err != nil {
-		return 0o600
+// writeIfChanged leaves an equal file alone, because container runtimes reload their networks after each write.
+func writeIfChanged(file string, mode fs.FileMode, content []byte) error {
+	if have, err := safefile.Read(file, savedview.MaxSize); err == nil && bytes.Equal(have, content) {
+		return nil
 	}
-	return info.Mode().Perm()
+	if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
+		return err
+	}
+	return atomicfile.Write(file, mode, content)
+}
+
+// writeJSON writes a file that only root can read.
+func writeJSON(file string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return writeIfChanged(file, 0o600, text)
+}
+
+func readJSON(file string, value any) error {
+	text, err := safefile.Read(file, savedview.MaxSize)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, value)
 }
 
 // remove deletes a file and its temporary files.

@@ -10,8 +10,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// After a boot, Sallyport's CNI plugin delays new pods until the agent's rules are in place. It can do so only if its binary and
-// its configuration survive the reboot. This file checks that.
+// The plugin can hold pods after a boot only if its binary and its configuration survive the reboot. This file checks that.
 
 // inMemory reports whether a reboot is certain to empty the directory. An overlay does not count: statfs does not say
 // where its upper layer is, and that is usually a disk.
@@ -30,7 +29,7 @@ func (c Config) volatileProblems() []cluster.Problem {
 	if len(lost) == 0 {
 		return nil
 	}
-	effect := "no pod can start until the agent has copied the CNI plugin again"
+	effect := "containerd starts no pod until the agent has copied the CNI plugin again, and CRI-O starts all without rules"
 	if lost[0] == c.ConfDir {
 		effect = "pods will start before this node's rules are in place"
 	}

@@ -10,16 +10,13 @@ import (
 func TestADirectoryThatARebootEmptiesIsReported(t *testing.T) {
 	for name, c := range map[string]struct {
 		conf, bin, run, off bool // the first three are in memory
-		needed              bool
 		want                string
 	}{
-		"configuration":       {conf: true, needed: true, want: "pods will start before"},
-		"plugins":             {bin: true, needed: true, want: "no pod can start until"},
-		"both":                {conf: true, bin: true, needed: true, want: "pods will start before"},
-		"only the mark":       {run: true, needed: true},
-		"the plugin is off":   {conf: true, bin: true, off: true, needed: true},
-		"no route":            {conf: true, bin: true},
-		"no route is at risk": {conf: true, bin: true},
+		"configuration":          {conf: true, want: "pods will start before"},
+		"plugins":                {bin: true, want: "CRI-O starts all without rules"},
+		"both":                   {conf: true, bin: true, want: "pods will start before"},
+		"only the run directory": {run: true},
+		"the plugin is off":      {conf: true, bin: true, off: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := host(t)
@@ -38,9 +35,7 @@ func TestADirectoryThatARebootEmptiesIsReported(t *testing.T) {
 				cfg.RunDir = memory.RunDir
 			}
 			run(t, cfg, func(g *Gate, pass func(time.Duration)) {
-				if err := g.Open(c.needed); err != nil {
-					t.Fatal(err)
-				}
+				g.Open()
 				pass(checkEvery)
 				problems := g.Problems()
 				if c.want == "" {
@@ -54,7 +49,7 @@ func TestADirectoryThatARebootEmptiesIsReported(t *testing.T) {
 						t.Errorf("no report with %q: %v", part, problems)
 					}
 				}
-				if !g.installed() {
+				if !exists(g.conf.File) {
 					t.Error("the plugin is not installed, so new pods cannot announce their addresses")
 				}
 			})

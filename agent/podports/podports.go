@@ -14,6 +14,7 @@
 // A new pod may rightly reuse the address, on a newer port. Sallyport's CNI plugin tells the agent of such a pod, and does not let
 // it start while the agent is down. With that plugin, the table therefore checks new ports too. Without it, and after the agent
 // has stopped, the table checks only the ports that existed when it was written. So it cuts no new pod off, also after a rollback.
+// The plugin writes it again for each pod that starts without the agent.
 //
 // The table sees only the frames for the node itself. A router pod that forwards a selected pod's packets back to the node without
 // NAT looks like a forger, and is dropped. Between pods, such packets pass.
@@ -68,6 +69,21 @@ func (b *Binder) Stop() {
 		b.checksNewPorts = false
 		b.write(b.bindings)
 	}
+}
+
+// CheckPorts makes the table that a stopped agent has left check the ports that exist now.
+func CheckPorts(wiring podlinks.Wiring) error {
+	tables, err := nft.NewTableReconciler()
+	if err != nil {
+		return err
+	}
+	defer tables.Close()
+	b := New(tables, false)
+	b.bridgeOf = wiring.BridgeOf
+	if len(b.bindings) > 0 {
+		b.write(b.bindings)
+	}
+	return b.writeErr
 }
 
 // Forget makes the next Update look for the ports of addresses that the CNI has just assigned, whose former ports may not be gone

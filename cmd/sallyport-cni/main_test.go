@@ -1,199 +1,201 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/netip"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"reflect"
 	"strings"
+	"sync"
 	"testing"
+
+	"github.com/containernetworking/cni/libcni"
+	"github.com/containernetworking/cni/pkg/skel"
+	"github.com/containernetworking/cni/pkg/types"
+	"github.com/containernetworking/cni/pkg/types/create"
 
 	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/cluster/savedview"
 	"github.com/sallyport/sallyport/e2e/await"
 )
 
 // TestMain is the plugin itself where a test has started it as one.
 func TestMain(m *testing.M) {
 	if os.Getenv("CNI_COMMAND") != "" {
+		libcni.CacheDir = os.Getenv("CNI_PATH")
 		main()
 		os.Exit(0)
 	}
 	os.Exit(m.Run())
 }
 
-// ask speaks to the plugin as a container runtime does.
-func ask(t *testing.T, command, conf string) (answer map[string]any, ok bool) {
-	t.Helper()
-	cmd := exec.Command(os.Args[0])
-	cmd.Env = append(os.Environ(), "CNI_COMMAND="+command, "CNI_CONTAINERID=c1", "CNI_NETNS=/run/netns/none", "CNI_IFNAME=eth0", "CNI_PATH=/opt/cni/bin",
-		"CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=kube-system;K8S_POD_NAME=dns;K8S_POD_INFRA_CONTAINER_ID=c1;K8S_POD_UID=u1")
-	cmd.Stdin = strings.NewReader(conf)
-	var out, said bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &said
-	err := cmd.Run()
-	if err != nil && cmd.ProcessState == nil { // it was not even started
-		t.Fatal(err)
+// recorder is a plugin that writes down its call. It fails if its directory has a file named like the command.
+const recorder = `#!/bin/sh
+conf=$(cat)
+echo "${0##*/} $CNI_COMMAND $CNI_CONTAINERID $CNI_NETNS $CNI_IFNAME $CNI_ARGS $conf" >>"$CNI_PATH/calls"
+[ ! -e "$CNI_PATH/$CNI_COMMAND" ] || { echo '{"code": 117, "msg": "no address is left", "details": "in 10.244.1.0/24"}'; exit 1; }
+[ "$CNI_COMMAND" != ADD ] || cat "$CNI_PATH/result"
+`
+
+// node is a directory with a CNI, and an agent that says yes to one pod.
+type node struct {
+	t   *testing.T
+	dir string
+}
+
+var sandbox = &libcni.RuntimeConf{
+	ContainerID: "c1", NetNS: "/run/netns/none", IfName: "eth0",
+	Args:           [][2]string{{"IgnoreUnknown", "1"}, {"K8S_POD_NAMESPACE", "shop"}, {"K8S_POD_NAME", "web"}, {"K8S_POD_UID", "u1"}},
+	CapabilityArgs: map[string]any{"portMappings": []any{map[string]any{"hostPort": 8080}}, "io.kubernetes.cri.pod-annotations": map[string]any{"a": "b"}},
+}
+
+func newNode(t *testing.T, version string) node {
+	n := node{t, t.TempDir()}
+	n.write("bridge", recorder)
+	n.write("portmap", recorder)
+	n.write("result", fmt.Sprintf(`{"cniVersion": %q, "interfaces": [{"name": "eth0", "mac": "02:00:00:00:00:01"}], "dns": {"domain": "x"},
+		"ips": [{"version": "4", "interface": 0, "address": "10.244.1.7/24", "gateway": "10.244.1.1"}], "routes": [{"dst": "0.0.0.0/0"}]}`, version))
+	n.write("10-pods.conflist", fmt.Sprintf(`{"cniVersion": %q, "name": "pods", "plugins": [
+		{"type": "bridge", "mtu": 1450, "capabilities": {"io.kubernetes.cri.pod-annotations": true}},
+		{"type": "portmap", "capabilities": {"portMappings": true}}]}`, version))
+	return n
+}
+
+func (n node) write(name, text string) {
+	if err := os.WriteFile(filepath.Join(n.dir, name), []byte(text), 0o755); err != nil {
+		n.t.Fatal(err)
 	}
-	if out.Len() > 0 {
-		if err := json.Unmarshal(out.Bytes(), &answer); err != nil {
-			t.Fatalf("%s: %v: %s%s", command, err, out.String(), said.String())
-		}
+}
+
+func (n node) install() {
+	cfg := cni.Config{ConfDir: n.dir, BinDir: n.dir, RunDir: n.dir + "/run", StateDir: n.dir + "/state", Program: os.Args[0]}
+	gate := cni.New(cfg, func() cni.Settings { return cni.Settings{} }, slog.New(slog.DiscardHandler))
+	gate.Publish(cni.Rules{Pods: []cni.KnownPod{{UID: "u1", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.7")}}}})
+	gate.Open()
+	var agent sync.WaitGroup
+	n.t.Cleanup(agent.Wait)
+	agent.Go(func() {
+		_ = gate.Listen(n.t.Context(), func(_ context.Context, _ cluster.Arrival, reply cni.Reply) { reply.Yes() })
+	})
+	await.True(n.t, "the agent listens", func() bool { return cni.PluginConf{RunDir: cfg.RunDir}.Announce(cluster.Arrival{}) })
+}
+
+func (n node) uninstall() {
+	if err := cni.Remove(n.dir, n.dir, n.dir+"/run"); err != nil {
+		n.t.Fatal(err)
 	}
-	return answer, err == nil
 }
 
-// made is what the plugins before have made, in a version.
-func made(version string) string {
-	return fmt.Sprintf(`{"cniVersion": %q, "interfaces": [{"name": "eth0", "mac": "02:00:00:00:00:01", "sandbox": "/run/netns/none"}],
-  "ips": [{"version": "4", "interface": 0, "address": "10.244.1.7/24", "gateway": "10.244.1.1"}], "routes": [{"dst": "0.0.0.0/0"}], "dns": {"nameservers": ["10.96.0.10"]}}`, version)
-}
-
-func conf(version, mark, wait, more string) string {
-	return fmt.Sprintf(`{"cniVersion": %q, "name": "cluster", "type": "sallyport-cni", "mark": %q, "wait": %q%s}`, version, mark, wait, more)
-}
-
-// marked is a file of this boot, as the agent writes it.
-func marked(t *testing.T) string {
-	t.Helper()
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+// run does what a container runtime does for a command. It returns the result or the error, and the calls of the CNI's plugins.
+func (n node) run(command string) string {
+	network, _, err := cni.PluginConf{File: n.dir + "/none"}.Network("")
 	if err != nil {
-		t.Fatal(err)
+		n.t.Fatal(err)
 	}
-	mark := filepath.Join(t.TempDir(), "steering")
-	if err := os.WriteFile(mark, boot, 0o644); err != nil {
-		t.Fatal(err)
+	ctx, runner := n.t.Context(), libcni.NewCNIConfigWithCacheDir([]string{n.dir}, n.dir, nil)
+	var answer strings.Builder
+	switch command {
+	case "ADD":
+		var result types.Result
+		if result, err = runner.AddNetworkList(ctx, network, sandbox); err == nil {
+			err = result.PrintTo(&answer)
+		}
+	case "CHECK":
+		err = runner.CheckNetworkList(ctx, network, sandbox)
+	case "DEL":
+		err = runner.DelNetworkList(ctx, network, sandbox)
+	case "STATUS":
+		err = runner.GetStatusNetworkList(ctx, network)
+	case "GC":
+		err = runner.GCNetworkList(ctx, network, &libcni.GCArgs{ValidAttachments: []types.GCAttachment{{ContainerID: "c1", IfName: "eth0"}}})
 	}
-	return mark
+	if ofPlugin, is := errors.AsType[*types.Error](err); is {
+		fmt.Fprintf(&answer, "%#v", ofPlugin)
+	} else if err != nil {
+		fmt.Fprint(&answer, err)
+	}
+	calls, _ := os.ReadFile(n.dir + "/calls")
+	n.write("calls", "")
+	return answer.String() + "\n" + string(calls)
 }
 
-func TestAPodIsLetInUnchangedOnceTheMarkIsThere(t *testing.T) {
-	mark := marked(t)
+func TestTheNetworkAndTheRuntimeSeeNoDifference(t *testing.T) {
 	for _, version := range []string{"0.3.1", "0.4.0", "1.0.0", "1.1.0"} {
-		got, ok := ask(t, "ADD", conf(version, mark, "0s", `, "prevResult": `+made(version)))
-		var want map[string]any
-		if err := json.Unmarshal([]byte(made(version)), &want); err != nil {
-			t.Fatal(err)
-		}
-		if strings.HasPrefix(version, "1.") { // there an address says itself of which family it is
-			delete(want["ips"].([]any)[0].(map[string]any), "version")
-		}
-		if !ok || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %t, %v, want %v", version, ok, got, want)
-		}
-	}
-}
-
-func TestAPodIsPutOffWithoutTheMark(t *testing.T) {
-	there := marked(t)
-	old := filepath.Join(t.TempDir(), "steering")
-	if err := os.WriteFile(old, []byte("5b1e0f9e-0000-4000-8000-000000000000\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	for _, mark := range []string{there + "-not", old} {
-		got, ok := ask(t, "ADD", conf("1.0.0", mark, "150ms", `, "node": "n1", "file": "/net.d/00-00-sallyport.conflist", "prevResult": `+made("1.0.0")))
-		message := fmt.Sprint(got["msg"])
-		if ok || got["code"] != 11.0 || !strings.Contains(message, "component=agent --field-selector spec.nodeName=n1`") ||
-			!strings.Contains(message, "kubectl -n kube-system debug node/n1 --profile=sysadmin --image=busybox -- rm /host/net.d/00-00-sallyport.conflist`") {
-			t.Errorf("%s: %t, %v", mark, ok, got)
-		}
-	}
-}
-
-// After a boot without an agent a pod that no route of the saved view concerns is let in.
-func TestAPodThatNothingSteersIsLetInLater(t *testing.T) {
-	for routes, want := range map[string]bool{
-		"kube-system": false, "shop": true,
-	} {
-		view := cluster.Snapshot{
-			Routes: []cluster.Route{{Name: "r", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, NamespaceSelector: cluster.Selector{MatchLabels: map[string]string{"name": routes}},
-				Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}}}},
-			Namespaces: []cluster.Namespace{{Name: "kube-system", Labels: map[string]string{"name": "kube-system"}}},
-		}
-		file := filepath.Join(t.TempDir(), "agent-view.json")
-		if err := savedview.Save(file, view); err != nil {
-			t.Fatal(err)
-		}
-		got, ok := ask(t, "ADD", conf("1.0.0", "/none/steering", "0s", fmt.Sprintf(`, "patience": "0s", "view": %q, "prevResult": %s`, file, made("1.0.0"))))
-		if ok != want {
-			t.Errorf("with a route for %s: let in is %t, %v", routes, ok, got)
-		}
-	}
-}
-
-func TestAPodWithAnotherPodsAddressIsPutOff(t *testing.T) {
-	mark := marked(t)
-	g := cni.New(cni.Config{ConfDir: t.TempDir(), BinDir: t.TempDir(), RunDir: filepath.Dir(mark)}, slog.Default())
-	for uid, want := range map[string]bool{"u1": true, "earlier": false} {
-		g.Publish(cni.Rules{IPv4: true, Pods: []cni.KnownPod{{UID: uid, Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.7")}}}})
-		if got, ok := ask(t, "ADD", conf("1.0.0", mark, "0s", `, "prevResult": `+made("1.0.0"))); ok != want || !ok && got["code"] != 11.0 {
-			t.Errorf("the rules have the address of %s: let in is %t, %v", uid, ok, got)
-		}
-	}
-}
-
-// A node that waits for its agent is Ready, and pods can always end.
-func TestEverythingElsePasses(t *testing.T) {
-	for _, command := range []string{"DEL", "CHECK", "GC", "STATUS"} {
-		if got, ok := ask(t, command, conf("1.1.0", "/none/steering", "0s", `, "prevResult": `+made("1.1.0"))); !ok || got != nil {
-			t.Errorf("%s: %t, %v", command, ok, got)
-		}
-	}
-	if got, ok := ask(t, "DEL", conf("0.3.1", "/none/steering", "0s", "")); !ok || got != nil {
-		t.Errorf("DEL without a result: %t, %v", ok, got)
-	}
-	if got, ok := ask(t, "VERSION", ""); !ok || !strings.Contains(fmt.Sprint(got["supportedVersions"]), "0.3.1 0.4.0 1.0.0 1.1.0") {
-		t.Errorf("VERSION: %t, %v", ok, got)
-	}
-}
-
-func TestConfigurationsThatCannotWorkAreNamed(t *testing.T) {
-	mark := marked(t)
-	for want, c := range map[string]string{
-		"put it last":               conf("1.0.0", mark, "0s", ""),
-		"no mark":                   conf("1.0.0", "", "0s", `, "prevResult": `+made("1.0.0")),
-		"no wait":                   conf("1.0.0", mark, "soon", `, "prevResult": `+made("1.0.0")),
-		"read the previous plugins": conf("1.0.0", mark, "0s", `, "prevResult": {"cniVersion": "1.0.0", "ips": 1}`),
-		"read the configuration":    conf("1.0.0", mark, "0s", `, "source": 1`),
-	} {
-		got, ok := ask(t, "ADD", c)
-		if ok || !strings.Contains(fmt.Sprint(got["msg"]), want) || !strings.HasPrefix(fmt.Sprint(got["msg"]), "sallyport: ") {
-			t.Errorf("%s: %t, %v", want, ok, got)
-		}
-	}
-}
-
-func TestTheAgentIsToldThePodsAddresses(t *testing.T) {
-	for _, agent := range []string{"answers", "hangs"} {
-		mark, told := marked(t), make(chan cluster.Arrival, 1)
-		ctx, stop := context.WithCancel(t.Context())
-		g, ended := cni.New(cni.Config{ConfDir: t.TempDir(), BinDir: t.TempDir(), RunDir: filepath.Dir(mark), Node: "n1"}, slog.Default()), make(chan error)
-		go func() {
-			ended <- g.Listen(ctx, func(ctx context.Context, a cluster.Arrival, ready func()) {
-				if told <- a; agent == "answers" {
-					ready()
+		plain, gated := newNode(t, version), newNode(t, version)
+		gated.install()
+		for _, failing := range []bool{false, true} {
+			for _, command := range []string{"STATUS", "ADD", "CHECK", "GC", "DEL"} {
+				if failing {
+					plain.write(command, "")
+					gated.write(command, "")
 				}
-				<-ctx.Done()
-			})
-		}()
-		for len(told) == 0 { // the agent may not listen yet
-			if answer, ok := ask(t, "ADD", conf("1.0.0", mark, "1s", `, "prevResult": `+made("1.0.0"))); !ok {
-				t.Fatalf("with an agent that %s the pod is refused: %v", agent, answer)
+				if want, got := plain.run(command), gated.run(command); got != want {
+					t.Errorf("%s of version %s gives\n%s\nand without the plugin\n%s", command, version, got, want)
+				}
 			}
 		}
-		if got := fmt.Sprint(await.From(t, told)); got != "{u1 [10.244.1.7] n1}" {
-			t.Errorf("the agent was told %s", got)
-		}
-		stop()
-		if err := await.From(t, ended); err != nil {
-			t.Error(err)
+	}
+}
+
+func TestAPodIsDeletedWithItsResultAcrossAnInstallAndAnUninstall(t *testing.T) {
+	n := newNode(t, "1.0.0")
+	n.run("ADD")
+	want := n.run("DEL")
+	if !strings.Contains(want, "10.244.1.7") || !strings.Contains(want, "8080") {
+		t.Fatalf("without the plugin, DEL gives %s", want)
+	}
+	for _, change := range []func(){n.install, n.uninstall} {
+		n.run("ADD")
+		change()
+		if got := n.run("DEL"); got != want {
+			t.Errorf("DEL gives\n%s\nand without the plugin\n%s", got, want)
 		}
 	}
+}
+
+func TestStatusFailsWithoutANetwork(t *testing.T) {
+	n := newNode(t, "1.1.0")
+	n.install()
+	os.Remove(n.dir + "/10-pods.conflist")
+	if got := n.run("STATUS"); !strings.Contains(got, "Code:0x32") {
+		t.Errorf("STATUS gives %s", got)
+	}
+}
+
+func TestThePluginInAnotherListDoesNotLoop(t *testing.T) {
+	for name, entry := range map[string]func(ours string) string{
+		"a copy of our file": func(ours string) string { return ours },
+		"the entry of 0.8.0's": func(string) string {
+			return `{"type": "bridge"}, {"type": "` + cni.Plugin + `", "mark": "/none", "wait": "8s"}`
+		},
+	} {
+		n := newNode(t, "1.0.0")
+		n.install()
+		ours, _ := os.ReadFile(filepath.Join(n.dir, cni.File))
+		n.write("05-chained.conflist", `{"cniVersion": "1.0.0", "name": "pods", "plugins": [`+entry(string(ours))+`]}`)
+		if got := n.run("ADD"); strings.Count(got, "bridge ADD") != 1 || !strings.HasPrefix(got, "{") {
+			t.Errorf("with %s, ADD gives %s", name, got)
+		}
+	}
+}
+
+func FuzzCall(f *testing.F) {
+	const result = `{"cniVersion": "1.0.0", "interfaces": [{"name": "eth0"}], "ips": [{"interface": 0, "address": "10.0.0.1/24"}, {"address": "fd00::1/64"}]}`
+	f.Add(`{"cniVersion": "1.0.0", "runDir": "/run", "runtimeConfig": {"dns": {}}}`, "A=1;K8S_POD_UID=u=1;;", result)
+	f.Add(`{"cniVersion": "0.3.1", "prevResult": {"ips": []}}`, "", `{"cniVersion": "0.2.0", "ip4": {"ip": "10.0.0.1/24"}}`)
+	f.Add("null", "=", `{"cniVersion": "1.0.0", "interfaces": [null], "ips": [null, {"interface": 0}]}`)
+	f.Fuzz(func(t *testing.T, conf, args, added string) {
+		c, err := parseCall(&skel.CmdArgs{StdinData: []byte(conf), Args: args})
+		result, resultErr := create.CreateFromBytes([]byte(added))
+		if err != nil || resultErr != nil {
+			return
+		}
+		pod := c.sandbox(podAddrs(result, "eth0"))
+		if len(pod.Addrs) > 0 && !(cluster.Arrival{UID: "u", Addrs: pod.Addrs}).Valid() {
+			t.Errorf("the agent would ignore the addresses %v", pod.Addrs)
+		}
+	})
 }

@@ -52,7 +52,7 @@ func TestCleanupNamesFoldersThatItCannotSee(t *testing.T) {
 func TestCleanupDoesNotLeaveAGateShut(t *testing.T) {
 	netns.Test(t) // should it clean all the same
 	host := t.TempDir()
-	mark, view := filepath.Join(host, "run", "steering"), filepath.Join(host, "state", "agent-view.json")
+	mark, view := filepath.Join(host, "run", "rules.json"), filepath.Join(host, "state", "agent-view.json")
 	for _, file := range []string{mark, view} {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, nil, 0o644)); err != nil {
 			t.Fatal(err)

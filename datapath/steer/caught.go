@@ -188,7 +188,7 @@ func withExceptions(targets []nf.Target, ranges []netip.Prefix) []nf.Target {
 // awaitTrackedCopy lets a pod's packet pass that Cilium has exempted from conntrack. It comes again by Inlet, tracked.
 func (b *builder) awaitTrackedCopy() nf.Rule {
 	return nf.Rule{
-		Match: nf.Match{State: nf.Untracked, NotMark: &toProxy, NotIn: b.Tunnel.Device, SrcSet: knownPodSet}, Action: nf.Return{},
+		Match: nf.Match{State: nf.Untracked, NotMark: &toProxy, NotIn: b.Tunnel.Device, SrcSet: KnownPodSet}, Action: nf.Return{},
 		Why: "the CNI has turned conntrack off: the packet comes again by the inlet, tracked",
 	}
 }
@@ -202,7 +202,7 @@ func AddInlets(t *nf.Table, cfg tunnel.Config) {
 		case c.Name == hairpinSource: // the chain that masquerades hairpin connections
 			// The chain's rule masquerades only connections to endpoints on this node. Add a copy for all endpoints.
 			rule := c.Rules[0]
-			rule.Match.DstSet, rule.Match.SrcSet, rule.Why = "", knownPodSet, "the CNI would deliver any endpoint's reply past netfilter"
+			rule.Match.DstSet, rule.Match.SrcSet, rule.Why = "", KnownPodSet, "the CNI would deliver any endpoint's reply past netfilter"
 			c.Rules = append(c.Rules, rule)
 		}
 	}
@@ -214,7 +214,7 @@ func AddInlets(t *nf.Table, cfg tunnel.Config) {
 	t.Chains = append(t.Chains, nf.Chain{Name: "inlets", Hook: nf.PreroutingRaw, Early: true, Rules: []nf.Rule{
 		{Match: nf.Match{In: ResponseInlet}, Action: nf.NoTrack{}, Why: "a DNS response on a detour to the agent"},
 		{Match: nf.Match{In: Inlet}, Action: track},
-		{Match: nf.Match{In: cfg.Device, DstSet: knownPodSet}, Action: track},
+		{Match: nf.Match{In: cfg.Device, DstSet: KnownPodSet}, Action: track},
 	}})
 	t.Counters = append(t.Counters, Proxied)
 	t.PrefilteredDevices = []string{Inlet, ResponseInlet} // gets them accept rules in the host firewall's FORWARD chain

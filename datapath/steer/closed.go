@@ -46,7 +46,7 @@ func (n Node) Guard() nf.Table {
 	t.Chains = append(t.Chains, b.foreignMark(lookUpRoute(missed.Name)), callbacks.anyReply, callbacks.markedReply,
 		// This chain gets the pods' replies to callbacks, which the main table would have sent into the tunnel.
 		nf.Chain{Name: byConnVIPChain, Rules: []nf.Rule{
-			{Match: nf.Match{DstSet: knownPodSet}, Action: nf.Return{}},
+			{Match: nf.Match{DstSet: KnownPodSet}, Action: nf.Return{}},
 			{Match: nf.Match{ConnMarkIn: steered}, Action: nf.Goto{Chain: missed.Name}},
 		}},
 	)

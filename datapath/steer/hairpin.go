@@ -38,7 +38,7 @@ func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
 		}},
 		nf.Chain{Name: hairpinSource, Hook: nf.PostroutingNAT, Rules: []nf.Rule{
 			{
-				Match: nf.Match{HostZone: true, DstSet: knownPodSet, OriginalDstSet: vips}, Action: nf.Masquerade{},
+				Match: nf.Match{HostZone: true, DstSet: KnownPodSet, OriginalDstSet: vips}, Action: nf.Masquerade{},
 				Why: "an endpoint on this node could reply to the caller directly, or be the caller",
 			},
 		}},

@@ -36,8 +36,8 @@ var counterOf = map[cluster.HoldKind]string{
 	cluster.HoldInPool:    InPodPool,
 }
 
-// knownPodSet has the addresses of the node's pods that the agent knows.
-const knownPodSet = "known"
+// KnownPodSet has the addresses of the node's pods that the agent knows.
+const KnownPodSet = "known"
 
 // holdName names a hold's chain, its classifier, and the set of its pods.
 func holdName(h cluster.Hold) string {
@@ -49,7 +49,7 @@ func holdName(h cluster.Hold) string {
 
 // addHolds adds the sets, classifiers and chains of all holds to a table. The table's own chains lead there by enterHolds.
 func (b *builder) addHolds(t *nf.Table) {
-	t.Sets = append(t.Sets, nf.Set{Name: knownPodSet, Addrs: b.Pods.Known})
+	t.Sets = append(t.Sets, nf.Set{Name: KnownPodSet, Addrs: b.Pods.Known})
 	for _, h := range b.Holds {
 		name := holdName(h)
 		if len(h.From.Pods) > 0 {
@@ -130,7 +130,7 @@ func (b *builder) enterHolds(packets nf.Match, applies func(cluster.Hold) bool) 
 		}
 		for _, cidr := range h.From.UnknownIn {
 			unknown := packets
-			unknown.SrcNet, unknown.NotSrcSet = cidr, knownPodSet
+			unknown.SrcNet, unknown.NotSrcSet = cidr, KnownPodSet
 			rules = append(rules, nf.Rule{Match: unknown, Action: enter})
 		}
 	}

@@ -20,7 +20,7 @@ func (b *builder) addIPVS(t *nf.Table) {
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: "ipvs-output", Hook: nf.OutputFilter, Rules: []nf.Rule{
 			// Packets of this node's pods that do not enter the tunnel.
-			{Match: nf.Match{SrcSet: knownPodSet, NotOut: b.Tunnel.Device}, Action: nf.Goto{Chain: fromIPVS}},
+			{Match: nf.Match{SrcSet: KnownPodSet, NotOut: b.Tunnel.Device}, Action: nf.Goto{Chain: fromIPVS}},
 		}},
 		nf.Chain{Name: fromIPVS, Rules: slices.Concat(b.spareDNSAndAPI(), []nf.Rule{
 			{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},

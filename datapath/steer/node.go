@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 )
 
-// Node is what one address family's rules on a node follow from. Its methods Table, Guard, Fallback and BlockedCIDRs, and
-// Caught.Add, each build their result from it alone.
+// Node is what one address family's rules on a node follow from. Its methods, and Caught.Add,
+// each build their result from it alone.
 type Node struct {
 	Tunnel tunnel.Config
 	IPv6   bool
@@ -18,6 +18,8 @@ type Node struct {
 	VIPs   []tunnel.PolicyRoute     // the mark of each VIP that the node can route to
 	Marked Marked                   // the ct marks and pods of earlier plans, whose connections may still be open
 	Grace  Grace                    // the open connections that may still bypass the VIP
+
+	HolderAPIPort uint16 // 0: there is none
 
 	APIServers []netip.AddrPort // see cluster.Hold.SparesDNSAndAPI
 	// ContainerNetworks are this host's container networks that lie inside a destination. Docker DNATs a connection for a

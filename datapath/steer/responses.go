@@ -71,7 +71,7 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 		{Match: nf.Match{Protocol: udp, NoDNSAnswer: true}, Action: nf.Return{}},
 		{Match: nf.Match{DstSet: dnsPodSet}, Action: nf.SetMark(mark)},
 		// Any other known pod has no FQDN destinations.
-		{Match: nf.Match{DstSet: knownPodSet}, Action: nf.Return{}},
+		{Match: nf.Match{DstSet: KnownPodSet}, Action: nf.Return{}},
 	}}
 	for _, uplink := range r.Uplinks {
 		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{Out: uplink}, Action: nf.Return{}})

@@ -96,7 +96,7 @@ func lenient(open, exclusive int) cluster.Plan {
 func TestResponses(t *testing.T) {
 	p := plan()
 	p.Routes[0].Hosts, p.Routes[1].Hosts = []string{"api.partner.example"}, []string{"api.partner.example", "files.partner.example"}
-	table := nf.Table{Name: TableName, Sets: []nf.Set{{Name: knownPodSet}}}
+	table := nf.Table{Name: TableName, Sets: []nf.Set{{Name: KnownPodSet}}}
 	responses := Responses{Tunnel: tunnel.DefaultConfig(), Pods: []netip.Addr{p.Pods[0].Addr}, Aliases: []string{"bank.shop.svc.cluster.local"}}
 	responses.Uplinks = []string{"eth0", "vxlan.calico"}
 	responses.AddTo(&table, p, node())

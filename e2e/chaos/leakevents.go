@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -27,10 +28,23 @@ func (r *leaksRun) happen(ctx context.Context, e Event) error {
 	if err := end(lab.Agent, e.Node); err != nil {
 		return err
 	}
-	err := do(ctx, e)
+	bystander := &lifePod{node: e.Node}
+	err := errors.Join(r.createPod(ctx, bystander, e.Lag), r.awaitBystanders(ctx, bystander), do(ctx, e))
 	reconcile.Pause(ctx, e.Lasts)
 	r.restartGrace()
 	return errors.Join(err, r.startAgent(e.Node))
+}
+
+// awaitBystanders waits until pods without a route have all their answers, while their agent is down. From then on they must lose
+// nothing.
+func (r *leaksRun) awaitBystanders(ctx context.Context, pods ...*lifePod) error {
+	for _, p := range pods {
+		if err := r.world.await(ctx, wholeWithin, func() error { return r.answered(p, time.Time{}) }); err != nil {
+			return fmt.Errorf("without the agent: %w", err)
+		}
+		p.known.Store(true)
+	}
+	return nil
 }
 
 // join replaces the worker by a new machine. Its agent may not reach the holders at first, as during an election.
@@ -40,7 +54,7 @@ func (r *leaksRun) join(ctx context.Context, e Event) error {
 	for _, p := range r.podsOn(j) {
 		errs = append(errs, r.deletePod(p), w.Manifests.Remove("Pod", "default", p.name))
 	}
-	errs = append(errs, w.Manifests.Remove("Node", "", node), w.Reboot(j), os.RemoveAll(r.cniDir(j)), os.RemoveAll(w.StateDir(lab.Agent, j)))
+	errs = append(errs, w.Manifests.Remove("Node", "", node), w.Reboot(j), os.RemoveAll(w.Runtime(j).Dir), os.RemoveAll(w.StateDir(lab.Agent, j)))
 	late := map[bool]string{true: "tcp dport 7966 drop;"}[e.Variant%2 == 0]
 	errs = append(errs, w.sh(node, "nft 'table inet late { chain out { type filter hook output priority 0; "+late+" }; }'"), w.ListNode(j), r.startAgent(j))
 	if err := errors.Join(errs...); err != nil {
@@ -57,11 +71,14 @@ func (r *leaksRun) reboot(ctx context.Context, e Event) error {
 	for _, p := range r.podsOn(j) {
 		p.stop()
 	}
-	if err := errors.Join(w.Reboot(j), os.RemoveAll(r.runDir(j))); err != nil {
+	if err := w.Runtime(j).Reboot(); err != nil {
 		return err
 	}
 	for _, p := range r.podsOn(j) {
 		r.startPod(ctx, p, 0)
+	}
+	if err := r.awaitBystanders(ctx, slices.DeleteFunc(r.podsOn(j), func(p *lifePod) bool { return p.route != "" })...); err != nil {
+		return err
 	}
 	reconcile.Pause(ctx, e.Lasts)
 	if j != workerNode {

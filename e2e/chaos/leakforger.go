@@ -24,12 +24,6 @@ func (r *leaksRun) forgeAllTheTime(ctx context.Context, forger *lifePod) {
 			r.forgeries++
 		}
 	}
-	// Long after a boot, unselected pods start without the agent. Until it comes, the node has no rules.
-	for r.world.Ready(ctx, lab.Agent, forger.node) != nil {
-		if !reconcile.Pause(ctx, lifePace) {
-			return
-		}
-	}
 	for again := true; again; again = reconcile.Pause(ctx, lifePace) {
 		for _, victim := range r.victimsOf(forger) {
 			for _, family := range r.families(r.DualVIPs) {

@@ -1,15 +1,10 @@
 package chaos
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -37,7 +32,7 @@ type lifePod struct {
 	port      uint16
 	route     string // that its owner means; "" for an unselected pod
 	stop      func() // returns when its clients have ended
-	// known is set once the pod has had all its answers, which proves that the agent knows it.
+	// known is set once the pod has had all its answers, which proves that the rules know it.
 	known atomic.Bool
 
 	// leaksRun.mu guards the following.
@@ -135,35 +130,17 @@ func (r *leaksRun) startPod(ctx context.Context, p *lifePod, lag time.Duration) 
 	r.clients.Go(tasks.Wait)
 }
 
-// addSandbox calls the plugins of the node's first CNI configuration, as a container runtime does. The lab has done the
-// work of the first plugin.
+// addSandbox calls the CNI plugin, as a container runtime does.
 func (r *leaksRun) addSandbox(ctx context.Context, p *lifePod) error {
-	dir := r.cniDir(p.node)
-	lists, _ := filepath.Glob(filepath.Join(dir, "*.conflist")) // the pattern is valid
-	var list struct{ Plugins []spec }
-	text, err := os.ReadFile(lists[0])
-	if err := errors.Join(err, json.Unmarshal(text, &list)); err != nil {
+	var addrs []netip.Addr
+	for _, family := range r.families(r.DualPods) {
+		addrs = append(addrs, family.of(p.addr))
+	}
+	pod, err := r.world.Pod(p.name)
+	if err != nil {
 		return err
 	}
-	var ips []spec
-	for _, family := range r.families(r.DualPods) {
-		addr := family.of(p.addr)
-		ips = append(ips, spec{"address": netip.PrefixFrom(addr, addr.BitLen()-8)})
-	}
-	for _, conf := range list.Plugins[1:] {
-		conf["cniVersion"], conf["name"], conf["prevResult"] = "1.0.0", "pods", spec{"cniVersion": "1.0.0", "ips": ips}
-		input, err := json.Marshal(conf)
-		plugin := exec.CommandContext(ctx, filepath.Join(dir, fmt.Sprint(conf["type"])))
-		plugin.Stdin = bytes.NewReader(input)
-		plugin.Env = []string{
-			"CNI_COMMAND=ADD", "CNI_CONTAINERID=" + p.name, "CNI_IFNAME=eth0", "CNI_PATH=" + dir, "CNI_NETNS=/run/netns/" + r.world.FullName(p.name),
-			fmt.Sprintf("CNI_ARGS=IgnoreUnknown=1;K8S_POD_NAMESPACE=default;K8S_POD_NAME=%s;K8S_POD_UID=%s", p.name, p.uid),
-		}
-		if err := errors.Join(err, plugin.Run()); err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.world.Runtime(p.node).Add(ctx, pod, addrs...)
 }
 
 // resolveAllTheTime keeps the pod's last address of each name.

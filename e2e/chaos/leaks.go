@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -192,26 +190,14 @@ func (r *leaksRun) writeRoute(name, route string) error {
 	return writeRoute(r.world.Lab, name, s)
 }
 
-// cniDir has a node's CNI configuration and plugins, and runDir what a reboot empties.
-func (r *leaksRun) cniDir(j int) string {
-	return filepath.Join(r.world.Options.Dir, "cni", lab.NodeName(j))
-}
-func (r *leaksRun) runDir(j int) string { return filepath.Join(r.cniDir(j), "run") }
-
-// startAgent starts an agent with the CNI plugin, as the chart does.
 func (r *leaksRun) startAgent(j int) error {
-	dir := r.cniDir(j)
-	err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "bridge"), nil, 0o755),
-		os.WriteFile(filepath.Join(dir, "10-pods.conflist"), []byte(`{"cniVersion":"1.0.0","name":"pods","plugins":[{"type":"bridge"}]}`), 0o644))
-	if err == nil {
-		_, err = r.world.StartAgent(j, "--cni-conf-dir", dir, "--cni-bin-dir", dir, "--run-dir", r.runDir(j))
-	}
+	_, err := r.world.Runtime(j).StartAgent()
 	return err
 }
 
-// schedule gives a node one pod of each kind, as soon as its agent is ready.
+// schedule gives a node one pod of each kind, as soon as its agent has released it.
 func (r *leaksRun) schedule(ctx context.Context, j int, lag time.Duration) error {
-	err := r.world.await(ctx, wholeWithin, func() error { return r.world.Ready(ctx, lab.Agent, j) })
+	err := r.world.await(ctx, wholeWithin, r.world.Runtime(j).Gated)
 	for _, route := range []string{byLabel, byAnnotation, ""} {
 		if err == nil {
 			err = r.createPod(ctx, &lifePod{node: j, route: route}, lag)
@@ -223,7 +209,6 @@ func (r *leaksRun) schedule(ctx context.Context, j int, lag time.Duration) error
 // settleAfter waits until each pod has new answers, and judges the run so far. A leak is the better explanation of any failure.
 func (r *leaksRun) settleAfter(ctx context.Context, err error) error {
 	w := r.world
-	// After a boot, unselected pods get answers before their node has rules. Only later answers show that the agent knows them.
 	if err == nil {
 		err = w.await(ctx, wholeWithin, func() (err error) {
 			for _, p := range w.running() {

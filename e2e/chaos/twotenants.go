@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
 	"slices"
 	"time"
 
@@ -224,7 +223,7 @@ func (r *containedRun) boot(ctx context.Context) error {
 	r.traffic.hangUp(j)
 	r.doomed.hangUp(j)
 	r.booted = []int{j}
-	if err := errors.Join(w.Reboot(j), os.Remove(string(r.mark(j))), r.serveOnHost(lab.NodeName(j)), r.strike(ctx, j), r.startNode(j)); err != nil {
+	if err := errors.Join(w.Runtime(j).Reboot(), r.serveOnHost(lab.NodeName(j)), r.strike(ctx, j), r.startNode(j)); err != nil {
 		return err
 	}
 	return w.await(ctx, backWithin, r.podsMayStart(j))

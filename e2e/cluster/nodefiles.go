@@ -18,12 +18,17 @@ var nodeScript string
 // podCIDRs holds the ranges of all nodes' pods.
 var podCIDRs = netip.MustParsePrefix("10.244.0.0/16")
 
+// StaticPods is each node's directory for the manifests of static pods.
+const StaticPods = "/var/lib/kubelet/manifests"
+
 // Each setting below that is neither the program's default nor kubeadm's says why the machine needs it, and what it could hide.
 
 const kubeletConfig = `apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 authentication: {x509: {clientCAFile: %[2]q}}
 clusterDomain: cluster.local
+# The nodes share /etc.
+staticPodPath: ` + StaticPods + `
 clusterDNS: [%[3]s]
 # The nodes share one cgroup tree, and have no systemd, which is kubeadm's driver. This hides systemd's cgroup paths.
 cgroupDriver: cgroupfs

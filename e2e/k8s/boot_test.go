@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// TestBoot has a node boot on which the agent comes late: until then the node is Ready,
-// its pods are put off, and no packet of theirs goes past the rules that are not there.
+// TestBoot has a node boot on which the agent comes late. Until then the node is Ready, and its bystanders run. Its
+// selected pods are put off, and no packet of theirs goes past the rules that are not there.
 func TestBoot(t *testing.T) {
 	t.Parallel()
 	boots(t, &cluster.Bridge)
@@ -47,12 +47,14 @@ func boots(t *testing.T, cni *cluster.CNI) {
 	})
 	w.await(func() error {
 		events := w.kubectl("get", "events", "--field-selector", "reason=FailedCreatePodSandBox", "-o", "jsonpath={range .items[*]}{.involvedObject.name}: {.message}{\"\\n\"}{end}")
-		if !strings.Contains(events, "sallyport: the node's rules are not in place yet after the boot") {
+		if !strings.Contains(events, "sallyport: an EgressRoute applies to the pod") {
 			return fmt.Errorf("no pod is put off; events:\n%s", events)
 		}
 		return nil
 	})
 	w.must(w.AwaitNodes(w.ctx))
+	wiki := w.deploy(app{name: "wiki", to: public, connects: 50 * time.Millisecond})
+	w.seen(wiki, asNode)
 	for _, p := range w.pods(bank) {
 		if p.node == booted {
 			if r, err := w.hear(p, time.Time{}); err == nil {
@@ -97,14 +99,14 @@ func boots(t *testing.T, cni *cluster.CNI) {
 }
 
 // pluginBinary stays on a node after an uninstall.
-const pluginBinary = "/opt/cni/bin/sallyport-cni"
+const pluginBinary = "/opt/cni/bin/sallyport-cni-gate"
 
 // gated awaits that our configuration is in force on node j beside the CNI's own.
 func (w *world) gated(j int) {
 	w.t.Helper()
 	w.await(func() error {
-		files, err := w.Run(j, "ls", "/etc/cni/net.d", pluginBinary, "/run/sallyport/steering")
-		if err == nil && !strings.Contains(files, "00-00-sallyport.conflist") {
+		files, err := w.Run(j, "ls", "/etc/cni/net.d", pluginBinary, "/run/sallyport/rules.json")
+		if err == nil && !strings.Contains(files, "00-00-sallyport.json") {
 			err = fmt.Errorf("n%d has only\n%s", j, files)
 		}
 		return err

@@ -5,8 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/witness"
 	"github.com/sallyport/sallyport/host/doctor"
@@ -106,19 +105,12 @@ func (w *world) reboot(j int) {
 	began := time.Now()
 	w.must(w.Reboot(w.ctx, j))
 	booted := time.Now()
-	// The CNI plugin lets pods start once this file exists.
-	mark, err := w.Path(j, filepath.Join(cni.RunDir, "steering"))
+	runDir, err := w.Path(j, cni.RunDir)
 	w.must(err)
 	w.must(w.AwaitKubeProxy(w.ctx, j))
 	rules := time.Now()
-	var opened time.Time
-	w.await(func() error {
-		info, err := os.Stat(mark)
-		if err == nil {
-			opened = info.ModTime()
-		}
-		return err
-	})
+	await.True(w.t, "selected pods may start", func() bool { return cni.PluginConf{RunDir: runDir}.ReadRules().Live })
+	opened := time.Now()
 	delay := opened.Sub(rules)
 	w.t.Logf("%s shut down in %.1f s, kube-proxy had its rules after %.1f s, and pods could start %.1f s later",
 		lab.NodeName(j), booted.Sub(began).Seconds(), rules.Sub(booted).Seconds(), delay.Seconds())

@@ -141,7 +141,7 @@ func (w *world) clean(j int) error {
 			return err
 		}
 		for _, e := range entries {
-			if strings.Contains(e.Name(), "sallyport") && filepath.Join(dir, e.Name()) != "opt/cni/bin/sallyport-cni" { // that binary stays
+			if strings.Contains(e.Name(), "sallyport") && !strings.HasPrefix(filepath.Join(dir, e.Name()), "opt/cni/bin/sallyport-cni") { // that binary stays
 				left = append(left, filepath.Join("/", dir, e.Name()))
 			}
 		}

@@ -163,6 +163,11 @@ func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, v6 bool) err
 	return errors.Join(f.applier.Remove(ctx, f.table, v6), f.removeGuard(ctx, v6), f.removeFallback(ctx, routes, v6))
 }
 
+// RemoveBystanderGuard removes the CNI plugin's tables, if there are any.
+func (f *Filter) RemoveBystanderGuard(ctx context.Context) error {
+	return errors.Join(f.applier.Remove(ctx, steer.BystanderGuardName, false), f.applier.Remove(ctx, steer.BystanderGuardName, true))
+}
+
 // Run keeps the accept rules in the host's own firewall, until the context ends. The rules then stay, as the table
 // does.
 func (f *Filter) Run(ctx context.Context) error { return f.hostFirewall.loop.RunNow(ctx) }

@@ -91,6 +91,15 @@ func (v *View) Live() bool {
 	return v.live
 }
 
+// Current reports whether the view is live, and still follows the source's routes, namespaces and pods. An invalid object does not
+// count against that.
+func (v *View) Current() bool {
+	if s, ok := v.source.(interface{ Current() bool }); ok {
+		return v.Live() && s.Current()
+	}
+	return v.Live() && len(v.Problems()) == 0
+}
+
 // Age returns the time since the view was last known to be complete and current. It returns false if the source has
 // never given such a view and none was saved.
 func (v *View) Age() (time.Duration, bool) {

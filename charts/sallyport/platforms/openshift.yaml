@@ -8,8 +8,8 @@ gateway:
   conntrackZone: 60000  # OVN counts its own from 1 upwards
 agent:
   cni:
-    # Multus' configuration is no list that a plugin could be put behind: after a boot pods do not
-    # wait for the node's rules.
+    # The CNI plugin has not been tested on OpenShift. Without it, selected pods do not wait for the
+    # node's rules after a boot.
     enabled: false
     confDir: /etc/kubernetes/cni/net.d
     binDir: /var/lib/cni/bin

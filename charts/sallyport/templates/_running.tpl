@@ -7,7 +7,7 @@ not heard by the others is never ready, so that the next is not restarted. */}}
 {{- include "sallyport.validate.image" (list $ .) }}
 {{- end }}
 {{- if and (has "--cni-gate=true" .args) (not $.Values.agent.cni.confDir) }}
-{{- fail "agent.cni: without confDir and binDir the agents leave the CNI plugin on the nodes, and pods then cannot start after a reboot. First upgrade with agent.cni.enabled=false alone, until all agents have restarted" }}
+{{- fail "agent.cni: without confDir and binDir the agents leave the CNI plugin on the nodes, and selected pods then cannot start. First upgrade with agent.cni.enabled=false alone, until all agents have restarted" }}
 {{- end }}
 {{- end }}
 

@@ -106,6 +106,11 @@ func NewProxySource(client *Client, namespace string, withClientPods bool) *Sour
 // an unreachable API server does not change the view.
 func (s *Source) Problems() []cluster.Problem { return s.client.watchErrors.problems() }
 
+// Current reports whether the watches work that decide a pod's routes.
+func (s *Source) Current() bool {
+	return !s.client.watchErrors.failing("pods", "namespaces", v1alpha1.Plural)
+}
+
 // Run delivers the whole view, first when all kinds have been read and then soon
 // after each change, until the context ends.
 func (s *Source) Run(ctx context.Context, deliver func(cluster.Snapshot)) error {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -111,6 +112,18 @@ func (t *watchErrors) clear(watchKey string) {
 		}
 	}
 	t.log.Info("the resource can be read from the API server again", "object", p.Object)
+}
+
+// failing reports whether a watch of one of the resources has an error.
+func (t *watchErrors) failing(resources ...string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for watchKey := range t.problemByWatch {
+		if resource, _, _ := strings.Cut(watchKey, " "); slices.Contains(resources, resource) {
+			return true
+		}
+	}
+	return false
 }
 
 func (t *watchErrors) problems() []cluster.Problem {

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -14,7 +12,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
-	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/bigapi"
 	"github.com/sallyport/sallyport/e2e/lab"
@@ -82,11 +79,10 @@ func (b *bench) measureCluster(ctx context.Context, shape clusterShape) (_ *larg
 	return c, nil
 }
 
-func (c *largeCluster) path(name string) string { return filepath.Join(c.Options.Dir, name) }
-
 // startPrograms starts one program after the other, and waits for the first status of every route.
 func (c *largeCluster) startPrograms() error {
-	err := errors.Join(os.Mkdir(c.path("cni"), 0o755), c.startOne(lab.Agent, workerNode, "--cni-conf-dir", c.path("cni"), "--cni-bin-dir", c.path("cni"), "--run-dir", c.path("cni")))
+	flags, err := c.Runtime(workerNode).Install()
+	err = errors.Join(err, c.startOne(lab.Agent, workerNode, flags...))
 	for _, j := range c.Options.GatewayNodes {
 		if err == nil {
 			err = errors.Join(c.startOne(lab.Agent, j), c.startOne(lab.Gateway, j))
@@ -225,7 +221,7 @@ func (c *largeCluster) arrive(name string) (object *corev1.Pod, took time.Durati
 	object = bigapi.Pod(bigapi.Namespace(0), name, lab.NodeName(workerNode))
 	c.api.SendPod(watch.Added, object)
 	began := time.Now()
-	cni.PluginConf{MarkerFile: c.path("cni/steering")}.Announce(cluster.Arrival{UID: string(object.UID), Addrs: []netip.Addr{p.Addr}})
+	c.Runtime(workerNode).Plugin().Announce(cluster.Arrival{UID: string(object.UID), Addrs: []netip.Addr{p.Addr}})
 	as, err := c.SeenAs(name, lab.PublicAddr, patience)
 	if err == nil && as != c.Options.VIPs[0] {
 		err = fmt.Errorf("%s is seen as %s", name, as)

@@ -1,0 +1,86 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/containernetworking/cni/libcni"
+	"github.com/containernetworking/cni/pkg/skel"
+	"github.com/containernetworking/cni/pkg/types"
+	"github.com/containernetworking/cni/pkg/version"
+
+	"github.com/sallyport/sallyport/agent/cni"
+	"github.com/sallyport/sallyport/agent/cni/admit"
+)
+
+// outerEnv names the configuration that an outer call of the plugin runs. If other software has copied our file into that one, the
+// inner call continues with the next configuration, and so cannot loop.
+const outerEnv = "SALLYPORT_CNI_OUTER"
+
+// call is one call of the plugin, and its translation into a call of the node's own network.
+type call struct {
+	conf types.PluginConf
+	own  cni.PluginConf
+	// network is nil if the plugin is chained in other software's list, where release 0.8.0 has left it. It does nothing there.
+	network *libcni.NetworkConfigList
+	runner  *libcni.CNIConfig
+	runtime *libcni.RuntimeConf
+}
+
+func newCall(args *skel.CmdArgs) (call, error) {
+	c, err := parseCall(args)
+	if err != nil {
+		return c, types.NewError(types.ErrDecodingFailure, "sallyport: read the configuration: "+err.Error(), "")
+	}
+	if c.own.RunDir == "" {
+		return c, nil
+	}
+	network, file, err := c.own.Network(os.Getenv(outerEnv))
+	if err != nil {
+		return c, fmt.Errorf("sallyport: find the node's own network: %w", err)
+	}
+	binDirs := filepath.SplitList(args.Path)
+	c.network = c.own.WithCarried(network, binDirs)
+	// The default cache is the runtime's own. So a pod is deleted with its result even if Sallyport came or went in between.
+	c.runner = libcni.NewCNIConfig(binDirs, nil)
+	return c, os.Setenv(outerEnv, file)
+}
+
+// parseCall reads what the runtime has sent.
+func parseCall(args *skel.CmdArgs) (c call, _ error) {
+	var capabilities struct {
+		Args map[string]json.RawMessage `json:"runtimeConfig"`
+	}
+	for _, part := range []any{&c.conf, &c.own, &capabilities} {
+		if err := json.Unmarshal(args.StdinData, part); err != nil {
+			return c, err
+		}
+	}
+	c.runtime = &libcni.RuntimeConf{ContainerID: args.ContainerID, NetNS: args.Netns, IfName: args.IfName, CapabilityArgs: map[string]any{}}
+	for name, value := range capabilities.Args {
+		c.runtime.CapabilityArgs[name] = value
+	}
+	for one := range strings.SplitSeq(args.Args, ";") {
+		if key, value, is := strings.Cut(one, "="); is {
+			c.runtime.Args = append(c.runtime.Args, [2]string{key, value})
+		}
+	}
+	if c.own.RunDir == "" {
+		return c, version.ParsePrevResult(&c.conf)
+	}
+	return c, nil
+}
+
+func (c call) sandbox(addrs []netip.Addr) admit.Sandbox {
+	args := map[string]string{}
+	for _, arg := range c.runtime.Args {
+		args[arg[0]] = arg[1]
+	}
+	return admit.Sandbox{
+		ID: c.runtime.ContainerID, Namespace: args["K8S_POD_NAMESPACE"], Name: args["K8S_POD_NAME"], UID: args["K8S_POD_UID"], Addrs: addrs,
+	}
+}
