@@ -57,15 +57,26 @@ func NewCaught() *Caught {
 // Add adds the packets of one address family that the node's rules act on:
 //   - those that its routes match, and those that it holds back
 //   - hairpin connections, from this node's pods to a VIP's ports
+//   - the pods' connections to the holders' API, which the rules drop
 //   - the DNS responses to the pods in responses
 func (c *Caught) Add(n Node, hairpin cluster.Hairpin, responses Responses) {
 	routes := cluster.Hold{Kind: "routes", From: cluster.Senders{Pods: n.Plan.PodAddrs()}}
 	routes.To = cluster.Classifier("", n.Plan, func(cluster.PlannedRoute) uint32 { return cluster.Matched })
 	ports := cluster.Hold{Kind: "hairpin", From: cluster.Senders{Pods: n.Pods.Known, UnknownIn: n.Pods.Ranges}}
-	for _, call := range hairpin.Callbacks {
-		port := nf.ProtocolPorts{Protocol: uint8(call.Protocol), Ports: nf.Ports{First: call.Port, Last: call.Port}}
-		target := nf.Target{CIDR: netip.PrefixFrom(call.VIP, call.VIP.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: cluster.Matched}
+	catchPort := func(addr netip.Addr, protocol cluster.Protocol, number uint16) {
+		port := nf.ProtocolPorts{Protocol: uint8(protocol), Ports: nf.Ports{First: number, Last: number}}
+		target := nf.Target{CIDR: netip.PrefixFrom(addr, addr.BitLen()), Ports: []nf.ProtocolPorts{port}, Value: cluster.Matched}
 		ports.To.DefaultTargets = append(ports.To.DefaultTargets, target)
+	}
+	for _, call := range hairpin.Callbacks {
+		catchPort(call.VIP, call.Protocol, call.Port)
+	}
+	floating := slices.Clone(n.Plan.VIPs)
+	for _, v := range n.VIPs {
+		if n.HolderAPIPort != 0 {
+			catchPort(v.Inside, cluster.TCP, n.HolderAPIPort)
+			floating = append(floating, v.Inside)
+		}
 	}
 	// Cilium translates Services before the programs see a packet. In native routing mode it masquerades nothing into the pod pool.
 	holds := slices.DeleteFunc(slices.Clone(n.Holds), func(h cluster.Hold) bool { return ifDNATed(h) || (h.IfMasqueraded && !n.Overlay) })
@@ -79,7 +90,7 @@ func (c *Caught) Add(n Node, hairpin cluster.Hairpin, responses Responses) {
 	for _, cidr := range n.Pods.Ranges {
 		c.Ranges[cidr] = Sender{InspectDNS: len(n.Plan.Hosts()) > 0}
 	}
-	neverCaught := neverCaught(n.Plan, holds)
+	neverCaught := neverCaught(n.Plan, holds, cluster.SortedAddrs(floating))
 	for _, h := range slices.Concat([]cluster.Hold{routes, ports}, holds) {
 		c.catch(n, h, neverCaught)
 	}
@@ -89,8 +100,8 @@ func (c *Caught) Add(n Node, hairpin cluster.Hairpin, responses Responses) {
 }
 
 // neverCaught returns the cluster's own CIDRs that can be exceptions of all classes, and so need to be stored only once. It leaves
-// out two kinds: those with a VIP, to which hairpin connections go, and the parts of the pod pool that a hold must see.
-func neverCaught(plan cluster.Plan, holds []cluster.Hold) map[netip.Prefix]bool {
+// out two kinds: those with one of the sorted floating addresses, and the parts of the pod pool that a hold must see.
+func neverCaught(plan cluster.Plan, holds []cluster.Hold, floating []netip.Addr) map[netip.Prefix]bool {
 	never := map[netip.Prefix]bool{}
 	var inPool []nf.Target
 	for _, h := range holds {
@@ -119,8 +130,8 @@ func neverCaught(plan cluster.Plan, holds []cluster.Hold) map[netip.Prefix]bool 
 		}
 	}
 	maps.DeleteFunc(never, func(cidr netip.Prefix, _ bool) bool {
-		i, _ := slices.BinarySearchFunc(plan.VIPs, cidr.Addr(), netip.Addr.Compare)
-		return i < len(plan.VIPs) && cidr.Contains(plan.VIPs[i])
+		i, _ := slices.BinarySearchFunc(floating, cidr.Addr(), netip.Addr.Compare)
+		return i < len(floating) && cidr.Contains(floating[i])
 	})
 	return never
 }
