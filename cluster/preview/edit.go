@@ -17,15 +17,24 @@ type Live struct {
 	// Workloads has each pod's controller as KIND/NAME, by the pod's NAMESPACE/NAME. That of a ReplicaSet is its Deployment, and
 	// that of a Job its CronJob.
 	Workloads map[string][]string
-	// Applied has the keys of the labels and annotations that an earlier manifest has set. A manifest that lacks such a key removes
-	// it, and leaves the others.
-	Applied map[cluster.Object][]string
+	// SetByHand has, by a pod's NAMESPACE/NAME, the keys of the labels and annotations that its replacement would not get.
+	SetByHand map[string][]string
+	// Rollouts has the applied workloads that could be read, by NAMESPACE/KIND/NAME.
+	Rollouts map[string]Rollout
+}
+
+// Rollout is what applying a workload does to its pods.
+type Rollout struct {
+	None bool // the pod template stays the same, and so do the pods
+	// Keys are those of the labels and the annotation of the live pod template. A pod has its others from a controller or a
+	// webhook, and so will its replacement.
+	Keys []string
 }
 
 // annotation is the key of the annotation that names a pod's routes.
 const annotation = "sallyport.dev/egress-routes"
 
-// Edit returns the cluster after the objects of deleted are deleted, and then those of applied are applied. A workload stands for
+// Edit returns the cluster after the objects of deleted are deleted, and then those of applied are stored. A workload stands for
 // its pods, whose name in the manifests is KIND/NAME/PLACE. The error names an object to delete that the cluster lacks.
 func (l Live) Edit(applied, deleted cluster.Snapshot) (cluster.Snapshot, error) {
 	s := l.Snapshot
@@ -51,17 +60,7 @@ func (l Live) Edit(applied, deleted cluster.Snapshot) (cluster.Snapshot, error) 
 		}
 	}
 	for _, n := range applied.Namespaces {
-		i := slices.IndexFunc(s.Namespaces, func(old cluster.Namespace) bool { return old.Name == n.Name })
-		if i < 0 {
-			s.Namespaces = append(s.Namespaces, n)
-			continue
-		}
-		old, removes := s.Namespaces[i], l.Applied[cluster.KindNamespace.Named(n.Name)]
-		n.Labels = merged(old.Labels, n.Labels, removes)
-		if !n.Annotated && !slices.Contains(removes, annotation) {
-			n.Annotation, n.Annotated = old.Annotation, old.Annotated
-		}
-		s.Namespaces[i] = n
+		s.Namespaces = append(slices.DeleteFunc(s.Namespaces, func(old cluster.Namespace) bool { return old.Name == n.Name }), n)
 	}
 	for _, m := range applied.Pods {
 		s.Pods = l.applyPod(s.Pods, m)
@@ -92,9 +91,14 @@ func (l Live) applyPod(pods []cluster.Pod, m cluster.Pod) []cluster.Pod {
 			continue
 		}
 		found = true
-		removes := l.Applied[cluster.KindPod.Named(nameOf(p))]
-		if workload != "" { // the pod is replaced
-			removes = append(slices.DeleteFunc(slices.Collect(maps.Keys(p.Labels)), isSetByController), annotation)
+		removes := append(slices.Collect(maps.Keys(p.Labels)), annotation)
+		switch rollout, isRead := l.Rollouts[m.Namespace+"/"+workload]; {
+		case rollout.None:
+			continue
+		case isRead:
+			removes = slices.Concat(rollout.Keys, l.SetByHand[nameOf(p)])
+		case workload != "":
+			removes = slices.DeleteFunc(removes, isSetByController)
 		}
 		p.Labels = merged(p.Labels, m.Labels, removes)
 		if m.Annotated || slices.Contains(removes, annotation) {

@@ -182,7 +182,6 @@ func TestThePreviewAgreesWithTraceAndTheHolds(t *testing.T) {
 func TestManifestsEditTheLiveObjects(t *testing.T) {
 	live := Live{
 		Snapshot: shop(), Workloads: map[string][]string{"shop/cart": {"ReplicaSet/cart-1", "Deployment/cart"}},
-		Applied: map[cluster.Object][]string{cluster.KindNamespace.Named("shop"): {"team"}},
 	}
 	live.Namespaces[0].Labels = map[string]string{"team": "a", "by": "hand"}
 	live.Routes[0].NamespaceSelector.MatchLabels = map[string]string{"by": "hand"}
@@ -200,9 +199,7 @@ func TestManifestsEditTheLiveObjects(t *testing.T) {
 	}{
 		"a route keeps its age":    {applied: cluster.Snapshot{Routes: shop().Routes}},
 		"a recreated one does not": {cluster.Snapshot{Routes: shop().Routes}, cluster.Snapshot{Routes: shop().Routes}, "cart,web changes 203.0.113.0/24; Overlap"},
-		"only applied labels go":   {applied: cluster.Snapshot{Namespaces: shop().Namespaces}, want: "other loses 203.0.113.0/24"},
 		"a workload's annotation":  {applied: pods("Deployment/cart/a.yaml:1", "cart"), want: "cart changes 203.0.113.0/24"},
-		"a pod's own annotation":   {applied: pods("cart", "cart")},
 		"a new workload":           {applied: pods("CronJob/report/a.yaml:1", "x"), want: "CronJob/report gains 203.0.113.0/24"},
 		"a workload and its route": {deleted: cluster.Snapshot{Routes: shop().Routes, Pods: pods("Deployment/cart/a.yaml:1", "").Pods}, want: "web changes 203.0.113.0/24"},
 	} {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -20,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/cmd/sallyport/survey"
 	"github.com/sallyport/sallyport/host/source/kube"
 	"github.com/sallyport/sallyport/host/source/manifest"
+	"github.com/sallyport/sallyport/internal/kubeapply"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -27,6 +29,7 @@ import (
 type previewFlags struct {
 	enabled   bool
 	deletions []string
+	applier   string
 	output    string
 	access    clusterAccess
 }
@@ -35,6 +38,8 @@ func (p *previewFlags) register(f *pflag.FlagSet) {
 	f.BoolVar(&p.enabled, "cluster", false, "preview what applying the manifests would do to the cluster's pods")
 	f.StringArrayVar(&p.deletions, "delete", nil,
 		"with --cluster: preview the deletion of egressroute/NAME, or of a file's objects (repeatable)")
+	f.StringVar(&p.applier, "field-manager", kubeapply.ClientSide,
+		"with --cluster: who applies the manifests, such as helm, or kubectl for kubectl apply --server-side")
 	f.StringVarP(&p.output, "output", "o", "text", "with --cluster: text or json")
 	p.access.register(f)
 	f.Lookup("namespace").Usage = "with --cluster: your team's namespace, and that of workloads without one; default: the context's"
@@ -49,7 +54,9 @@ type previewAnswer struct {
 	OnlyNamespaces []string `json:"onlyNamespaces,omitempty"`
 	// UnreadNamespaces are those that the change concerns, and that the account may not read. They make the answer incomplete.
 	UnreadNamespaces []string `json:"unreadNamespaces,omitempty"`
-	Notes            []string `json:"notes"`
+	// FieldManagers have applied the objects, and would get another result. Without --field-manager, the answer is incomplete.
+	FieldManagers []string `json:"fieldManagers,omitempty"`
+	Notes         []string `json:"notes"`
 }
 
 // run previews the change. vips are the values of --vip. resolve is nil if no hostname may be resolved.
@@ -57,27 +64,33 @@ func (p *previewFlags) run(cmd *cobra.Command, paths, vips []string, resolve res
 	if p.output != "text" && p.output != "json" {
 		return fmt.Errorf("--output %s: choose text or json", p.output)
 	}
-	applied, err := manifest.LoadFinished(paths, cmd.InOrStdin())
-	deleted, deletedErr := p.deleted(cmd)
-	if err := errors.Join(err, deletedErr); err != nil {
+	applied, invalid, err := manifest.LoadFinished(paths, cmd.InOrStdin())
+	files, routes := p.splitDeletions()
+	gone, invalidGone, goneErr := manifest.LoadFinished(files, cmd.InOrStdin())
+	if goneErr != nil {
+		goneErr = fmt.Errorf("--delete: %w: give egressroute/NAME, or a file", goneErr)
+	}
+	if err := errors.Join(err, goneErr); err != nil {
 		return err
 	}
-	if invalid := slices.Concat(applied.Problems, deleted.Problems); len(invalid) > 0 {
-		nothing := cluster.Snapshot{}
-		return p.finish(cmd, previewAnswer{
-			Result: preview.Compare(nothing, cluster.Snapshot{Problems: invalid}, nil), Notes: []string{notPreviewed},
-		})
+	if invalid = append(invalid, invalidGone...); len(invalid) > 0 {
+		return p.finish(cmd, notPreviewedFor(invalid))
 	}
 	client, forwarder, err := p.access.connect("check")
 	if err != nil {
 		return incompleteError{err}
 	}
 	own := cmp.Or(p.access.survey.Namespace, client.Namespace())
-	for _, pods := range [][]cluster.Pod{applied.Pods, deleted.Pods} {
-		for i := range pods {
-			pods[i].Namespace = cmp.Or(pods[i].Namespace, own)
-		}
+	for _, o := range slices.Concat(applied, gone) {
+		o.SetNamespace(cmp.Or(o.GetNamespace(), own))
 	}
+	deleted := manifest.SnapshotOf(gone).WithMissing(cluster.Snapshot{Routes: routes})
+	// An object that is deleted first has nothing to merge with.
+	merging := slices.DeleteFunc(slices.Clone(applied), func(o *kubeapply.Object) bool {
+		name := kube.NameOf(o)
+		return slices.ContainsFunc(gone, func(g *kubeapply.Object) bool { return kube.NameOf(g) == name }) ||
+			slices.ContainsFunc(routes, func(r cluster.Route) bool { return cluster.KindRoute.Named(r.Name) == name })
+	})
 
 	var gateways survey.Settings
 	var gatewaysErr error
@@ -85,8 +98,8 @@ func (p *previewFlags) run(cmd *cobra.Command, paths, vips []string, resolve res
 	config := p.access.survey
 	config.Namespace = "" // the release's
 	asking.Go(func() { gateways, gatewaysErr = survey.FetchSettings(cmd.Context(), config, client, forwarder) })
-	live, err := client.Live(cmd.Context(), func(routes []cluster.Route) []string {
-		return append(namespacesOf(applied, routes), append(namespacesOf(deleted, routes), own)...)
+	live, err := client.Live(cmd.Context(), merging, func(routes []cluster.Route) []string {
+		return append(namespacesOf(manifest.SnapshotOf(applied), routes), append(namespacesOf(deleted, routes), own)...)
 	})
 	if asking.Wait(); err != nil {
 		return incompleteError{err}
@@ -94,9 +107,31 @@ func (p *previewFlags) run(cmd *cobra.Command, paths, vips []string, resolve res
 	if vips != nil {
 		gateways.VIPs = vips
 	}
-	a, err := compareWithLive(live, gateways, applied, deleted, resolve)
+	answerOf := func(applier string) (previewAnswer, error) {
+		objects, err := live.Apply(applied, applier)
+		if err != nil {
+			return previewAnswer{}, err
+		}
+		stored := manifest.SnapshotOf(objects)
+		if len(stored.Problems) > 0 {
+			a := notPreviewedFor(stored.Problems)
+			a.Notes = append(a.Notes, "the problem comes from a field that the live object keeps: set it to null in the manifest")
+			return a, nil
+		}
+		// Each hostname is resolved once, so that the answers of two appliers can be compared.
+		gateways.Names = withResolved(gateways.Names, slices.Concat(stored.Routes, live.Routes), resolve)
+		return compareWithLive(live, gateways, stored, deleted)
+	}
+	a, err := answerOf(p.applier)
 	if err != nil {
 		return err
+	}
+	for _, other := range live.OtherAppliers(p.applier) {
+		if theirs, err := answerOf(other); err != nil || !reflect.DeepEqual(theirs.Result, a.Result) {
+			a.FieldManagers = append(a.FieldManagers, other)
+			a.Notes = append(a.Notes, fmt.Sprintf("%s has applied these objects, and would get another result than %s: "+
+				"say who applies the manifests with --field-manager", other, p.applier))
+		}
 	}
 	if gatewaysErr != nil && vips == nil {
 		a.Notes = append(a.Notes,
@@ -108,10 +143,8 @@ func (p *previewFlags) run(cmd *cobra.Command, paths, vips []string, resolve res
 // routeReference matches the names that kubectl has for a route.
 var routeReference = regexp.MustCompile(`^(?i:egressroutes?(?:\.sallyport\.dev)?)/([^/]+)$`)
 
-// deleted returns the objects of --delete.
-func (p *previewFlags) deleted(cmd *cobra.Command) (cluster.Snapshot, error) {
-	var files []string
-	var routes []cluster.Route
+// splitDeletions returns the files and the routes of --delete.
+func (p *previewFlags) splitDeletions() (files []string, routes []cluster.Route) {
 	for _, what := range p.deletions {
 		if m := routeReference.FindStringSubmatch(what); m != nil {
 			routes = append(routes, cluster.Route{Name: m[1]})
@@ -119,11 +152,13 @@ func (p *previewFlags) deleted(cmd *cobra.Command) (cluster.Snapshot, error) {
 			files = append(files, what)
 		}
 	}
-	s, err := manifest.LoadFinished(files, cmd.InOrStdin())
-	if err != nil {
-		return s, fmt.Errorf("--delete: %w: give egressroute/NAME, or a file", err)
-	}
-	return s.WithMissing(cluster.Snapshot{Routes: routes}), nil
+	return files, routes
+}
+
+// notPreviewedFor returns the answer for manifests that the API server would reject.
+func notPreviewedFor(invalid []cluster.Problem) previewAnswer {
+	result := preview.Compare(cluster.Snapshot{}, cluster.Snapshot{Problems: invalid}, nil)
+	return previewAnswer{Result: result, Notes: []string{notPreviewed}}
 }
 
 // namespacesOf returns the namespaces that the manifests name, and those that their routes name now or in the cluster.
@@ -151,9 +186,7 @@ func namespacesOf(manifests cluster.Snapshot, live []cluster.Route) (names []str
 }
 
 // compareWithLive builds the plans with and without the change, as gateways with these settings would.
-func compareWithLive(
-	live *kube.Live, gateways survey.Settings, applied, deleted cluster.Snapshot, resolve resolveFunc,
-) (previewAnswer, error) {
+func compareWithLive(live *kube.Live, gateways survey.Settings, applied, deleted cluster.Snapshot) (previewAnswer, error) {
 	vips, err := vip.ParseAll(gateways.VIPs)
 	if err != nil {
 		return previewAnswer{}, err
@@ -163,7 +196,7 @@ func compareWithLive(
 		addrs = append(addrs, v.Addr)
 	}
 	live.Internal, live.PodPool, live.VIPZones = gateways.Internal, gateways.PodPool, vip.Zones(vips)
-	live.Names = withResolved(gateways.Names, slices.Concat(applied.Routes, live.Routes), resolve)
+	live.Names = cluster.Names{{}: gateways.Names}
 	after, err := live.Edit(applied, deleted)
 	if err != nil {
 		return previewAnswer{}, err
@@ -196,12 +229,6 @@ func unreadNamespaces(live *kube.Live, applied, deleted cluster.Snapshot) []stri
 // notesOfPreview says what the preview has had to assume or to leave out.
 func notesOfPreview(live *kube.Live, applied, deleted cluster.Snapshot) []string {
 	notes := append([]string{}, live.Unknown...)
-	for _, r := range applied.Routes {
-		if editors := live.Editors[r.Name]; len(editors) > 0 {
-			notes = append(notes, fmt.Sprintf("EgressRoute %s has fields from %s, which kubectl apply keeps and this preview replaces: "+
-				"preview the output of kubectl apply --dry-run=server -o yaml", r.Name, strings.Join(editors, ", ")))
-		}
-	}
 	if len(deleted.Routes) > 0 {
 		notes = append(notes,
 			fmt.Sprintf("a deleted route that fails closed first blocks its destinations for %s", cluster.DeletedRouteBlocksFor))
@@ -216,7 +243,7 @@ func notesOfPreview(live *kube.Live, applied, deleted cluster.Snapshot) []string
 }
 
 // withResolved adds the addresses of the routes' hostnames that the gateways do not know. A failed lookup adds none.
-func withResolved(known map[string][]netip.Addr, routes []cluster.Route, resolve resolveFunc) cluster.Names {
+func withResolved(known map[string][]netip.Addr, routes []cluster.Route, resolve resolveFunc) map[string][]netip.Addr {
 	all := map[string][]netip.Addr{}
 	maps.Copy(all, known)
 	for _, r := range routes {
@@ -226,5 +253,5 @@ func withResolved(known map[string][]netip.Addr, routes []cluster.Route, resolve
 			}
 		}
 	}
-	return cluster.Names{{}: all}
+	return all
 }

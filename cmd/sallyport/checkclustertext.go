@@ -35,7 +35,7 @@ func (p *previewFlags) finish(cmd *cobra.Command, a previewAnswer) error {
 		return errAlreadyPrinted
 	case a.Harmful:
 		return errHarmful
-	case len(a.UnreadNamespaces) > 0:
+	case len(a.UnreadNamespaces) > 0, len(a.FieldManagers) > 0 && !cmd.Flags().Changed("field-manager"):
 		return incompleteError{errAlreadyPrinted}
 	}
 	return nil

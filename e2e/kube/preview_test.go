@@ -139,16 +139,99 @@ spec: {template: {metadata: {annotations: {sallyport.dev/egress-routes: crm}}, s
 	if versions() != before {
 		t.Error("a preview has changed an object")
 	}
+}
 
-	kubectl(t, "", "patch", "egressroute", "payments", "--type=merge", "-p", `{"spec": {"podSelector": {"matchLabels": {"tier": "x"}}}}`)
-	undo := paymentsRoute("192.0.2.10", "podSelector: {matchLabels: {app: web}}")
-	if out, _ := preview(undo, "-"); !contains(out, "gains", "fields from kubectl-patch", "--dry-run=server") {
-		t.Errorf("the preview of a patched route is\n%s", out)
+// TestAPreviewEqualsWhatKubectlThenDoes previews each change as a user who may only read. It then applies the change.
+func TestAPreviewEqualsWhatKubectlThenDoes(t *testing.T) {
+	api, preview := admin(t), previewer(t)
+	api.addNode(t, 1)
+	route := func(spec string) string {
+		return `{apiVersion: sallyport.dev/v1alpha1, kind: EgressRoute, metadata: {name: merged}, spec: {vip: 192.0.2.10,
+namespaceSelector: {matchLabels: {team: a}}, destinations: [{cidr: 203.0.113.0/24}], ` + spec + `}}`
 	}
-	merged, err := server.Kubectl(t.Context(), undo, "apply", "--dry-run=server", "-o", "yaml", "-f", "-")
-	must(t, err)
-	if out, status := preview(merged, "-"); status != 0 || !contains(out, "No pod's connections change") {
-		t.Errorf("the preview of the dry run gives the exit status %d, and\n%s", status, out)
+	namespace := func(labels string) string {
+		return `{apiVersion: v1, kind: Namespace, metadata: {name: merged, ` + labels + `}}`
+	}
+	deployment := func(metadata, image string) string {
+		return `{apiVersion: apps/v1, kind: Deployment, metadata: {name: web, namespace: merged}, spec: {selector: {matchLabels: {id: w}},
+template: {metadata: {labels: {id: w, ` + metadata + `}}, spec: {containers: [{name: c, image: ` + image + `}]}}}}`
+	}
+	const (
+		apply, theirs, ours = "apply -f -", "apply --server-side --field-manager=platform -f -", "apply --server-side --force-conflicts -f -"
+		web, tier           = "podSelector: {matchLabels: {app: web}}", "podSelector: {matchLabels: {tier: x}}"
+		patchTier           = `patch egressroute merged --type=merge -p {"spec":{"podSelector":{"matchLabels":{"tier":"x"}}}}`
+		team, unchanged     = "labels: {team: a}", "No pod's connections change"
+	)
+	type step struct{ args, input string }
+	kubectl(t, namespace(""), "create", "-f", "-")
+	kubectl(t, "", "create", "clusterrole", "merged", "--verb=get,list", "--resource=egressroutes,namespaces,pods,deployments")
+	kubectl(t, "", "create", "clusterrolebinding", "merged", "--clusterrole=merged", "--user=reader")
+	p := pod("web-1-a", "n1")
+	p.Namespace, p.Labels = "merged", map[string]string{"id": "w", "app": "web", "injected": "yes"}
+	p.OwnerReferences = []metav1.OwnerReference{{APIVersion: "apps/v1", Kind: "ReplicaSet", Name: "web-1", UID: "a", Controller: new(true)}}
+	must(t, api.addPod(t.Context(), p, "10.244.1.9", "10.0.0.1"))
+	t.Cleanup(func() { kubectl(t, "", "delete", "pods", "-n", "merged", "--all", "--force") })
+	// reset leaves a namespace without labels and owners, because no controller would finish its deletion.
+	reset := func() {
+		kubectl(t, "", "delete", "-n", "merged", "--ignore-not-found", "egressroute/merged", "deployment/web")
+		kubectl(t, "", "patch", "namespace", "merged", "--type=merge", "-p",
+			`{"metadata": {"labels": null, "annotations": null, "managedFields": [{}]}}`)
+	}
+	t.Cleanup(reset)
+	inTeam, selected := step{apply, namespace(team)}, step{apply, route(web)}
+	for _, c := range []struct {
+		name   string
+		before []step
+		change step
+		flags  string
+		status int
+		says   string
+		// field is the JSONPath that decides the outcome, and stored is its value after the change.
+		field, stored string
+	}{
+		{"a patched selector stays", []step{inTeam, {apply, route("podSelector: {}")}, {patchTier, ""}}, selected,
+			"", 0, unchanged, ".spec.podSelector.matchLabels.tier", "x"},
+		{"a patched field stays", []step{inTeam, {apply, route("")}, {`patch egressroute merged --type=merge -p {"spec":{"podSelector":{}}}`, ""}},
+			step{apply, strings.Replace(route(""), ".10", ".11", 1)}, "", 3, "changes", ".spec.podSelector", "{}"},
+		{"an applied field goes", []step{inTeam, selected}, step{apply, route("")}, "", 3, "loses", ".spec.podSelector", ""},
+		{"a recreated route is not merged", []step{inTeam, selected, {patchTier, ""}}, step{"replace --force -f -", route(web)},
+			"--delete egressroute/merged", 0, "gains", ".spec.podSelector.matchLabels.tier", ""},
+		{"the server replaces a selector", []step{inTeam, {ours, route(web)}, {patchTier, ""}}, step{ours, route(web)},
+			"--field-manager kubectl", 0, "gains", ".spec.podSelector.matchLabels.tier", ""},
+		{"the applier is not named", []step{inTeam, {ours, route(web)}}, step{apply, route("")},
+			"", 2, "--field-manager", ".spec.podSelector.matchLabels.app", "web"},
+		{"the applier is named", []step{inTeam, {ours, route(web)}}, step{ours, route("")},
+			"--field-manager kubectl", 3, "loses", ".spec.podSelector", ""},
+		{"another applier's label stays", []step{selected, {theirs, namespace(team)}, {apply, namespace("")}}, step{apply, namespace("")},
+			"", 0, unchanged, ".metadata.labels.team", "a"},
+		{"a shared label stays", []step{selected, {theirs, namespace(team)}, {ours, namespace(team)}}, step{ours, namespace("")},
+			"--field-manager kubectl", 0, unchanged, ".metadata.labels.team", "a"},
+		{"kubectl removes all labels with its last", []step{selected, {theirs, namespace(team)}, {apply, namespace("labels: {b: c}")}},
+			step{apply, namespace("")}, "", 3, "loses", ".metadata.labels.team", ""},
+		{"a webhook's label stays", []step{inTeam, {apply, route("podSelector: {matchLabels: {injected: 'yes'}}")}, {apply, deployment("app: web", "a")}},
+			step{apply, deployment("", "b")}, "", 0, unchanged, ".spec.template.metadata.labels.app", ""},
+		{"a template's label goes", []step{inTeam, selected, {apply, deployment("app: web", "a")}},
+			step{apply, deployment("", "a")}, "", 3, "loses", ".spec.template.metadata.labels.app", ""},
+		{"a template's patched label stays", []step{inTeam, selected, {apply, deployment("", "a")},
+			{`patch -n merged deployment web -p {"spec":{"template":{"metadata":{"labels":{"app":"web"}}}}}`, ""}},
+			step{apply, deployment("", "b")}, "", 0, unchanged, ".spec.template.metadata.labels.app", "web"},
+		{"a pod that stays keeps a label by hand", []step{inTeam, {apply, route(tier)}, {apply, deployment("", "a")}, {"label -n merged pod web-1-a tier=x", ""}},
+			step{apply, deployment("", "a")}, "", 0, unchanged, ".metadata.generation", "1"},
+		{"its replacement does not", []step{inTeam, {apply, route(tier)}, {apply, deployment("", "a")}},
+			step{apply, deployment("", "b")}, "", 3, "loses", ".metadata.generation", "2"},
+	} {
+		reset()
+		for _, s := range c.before {
+			kubectl(t, s.input, strings.Fields(s.args)...)
+		}
+		if out, status := preview(c.change.input, strings.Fields(c.flags+" --as reader -")...); status != c.status || !contains(out, c.says) {
+			t.Errorf("%s: want the exit status %d and %q, got %d:\n%s", c.name, c.status, c.says, status, out)
+		}
+		stored, err := server.Kubectl(t.Context(), c.change.input, append(strings.Fields(c.change.args), "-o", "jsonpath={"+c.field+"}")...)
+		must(t, err)
+		if stored = stored[strings.LastIndex(stored, "\n")+1:]; stored != c.stored { // replace first prints a line
+			t.Errorf("%s: kubectl has left %s at %q, want %q", c.name, c.field, stored, c.stored)
+		}
 	}
 }
 

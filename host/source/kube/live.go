@@ -2,7 +2,6 @@ package kube
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/preview"
 	"github.com/sallyport/sallyport/host/source/objects"
+	"github.com/sallyport/sallyport/internal/kubeapply"
 )
 
 // Live is what an account may read of a cluster, for a preview.
@@ -26,17 +26,20 @@ type Live struct {
 	OnlyNamespaces []string
 	// UnreadNamespaces are those of the pods whose labels and annotation the account may not read.
 	UnreadNamespaces []string
-	// Editors has, by a route's name, the programs that have changed its spec without a manifest.
-	Editors map[string][]string
 	// Unknown says what else could not be read.
 	Unknown []string
+
+	stored map[cluster.Object]*kubeapply.Object // the manifests' objects; nil if one was not found
 }
 
-// Live reads the cluster's objects once. If the account may not list all pods, it reads those of the namespaces that guess
-// returns for the routes, as far as it may.
-func (c *Client) Live(ctx context.Context, guess func([]cluster.Route) []string) (*Live, error) {
-	l := &Live{Live: preview.Live{Workloads: map[string][]string{}, Applied: map[cluster.Object][]string{}}}
-	l.Editors = map[string][]string{}
+// Live reads the cluster's objects once, and keeps those of the manifests for Apply. If the account may not list all pods, it
+// reads those of the namespaces that guess returns for the routes, as far as it may.
+func (c *Client) Live(ctx context.Context, manifests []*kubeapply.Object, guess func([]cluster.Route) []string) (*Live, error) {
+	l := &Live{Live: preview.Live{Workloads: map[string][]string{}, SetByHand: map[string][]string{}}}
+	l.stored = map[cluster.Object]*kubeapply.Object{}
+	for _, m := range manifests {
+		l.stored[NameOf(m)] = nil
+	}
 	routes, err := c.EgressRoutes(ctx)
 	if apierrors.IsForbidden(err) {
 		err = fmt.Errorf("%w: ask to be added to the Helm value readers", err)
@@ -45,9 +48,9 @@ func (c *Client) Live(ctx context.Context, guess func([]cluster.Route) []string)
 		return nil, err
 	}
 	for i := range routes {
+		l.keep(cluster.KindRoute.Named(routes[i].Name), &routes[i])
 		if r, errs := objects.Route(&routes[i]); len(errs) == 0 {
 			l.Routes = append(l.Routes, r)
-			l.Editors[r.Name] = editorsOf(routes[i].ManagedFields)
 		} else {
 			l.Unknown = append(l.Unknown,
 				"EgressRoute "+routes[i].Name+" is invalid, so its last valid version is in effect, and unknown here")
@@ -68,6 +71,9 @@ func (c *Client) Live(ctx context.Context, guess func([]cluster.Route) []string)
 	}
 	if err = c.each(ctx, "pods", "", l.add); apierrors.IsForbidden(err) {
 		err = c.addOwnPods(ctx, l, guess(l.Routes))
+	}
+	if err == nil {
+		err = c.addWorkloads(ctx, l, manifests)
 	}
 	if err != nil {
 		return nil, err
@@ -143,12 +149,13 @@ func (l *Live) add(object runtime.Object) {
 	case *corev1.Namespace:
 		if n, errs := objects.Namespace(o); len(errs) == 0 {
 			l.Namespaces = append(l.Namespaces, n)
-			l.Applied[cluster.KindNamespace.Named(o.Name)] = appliedKeys(o.ManagedFields)
+			l.keep(cluster.KindNamespace.Named(o.Name), o)
 		}
 	case *corev1.Pod:
 		if p, errs := objects.Pod(o); len(errs) == 0 {
 			l.Pods = append(l.Pods, p)
-			l.Applied[cluster.KindPod.Named(o.Namespace+"/"+o.Name)] = appliedKeys(o.ManagedFields)
+			l.keep(cluster.KindPod.Named(o.Namespace+"/"+o.Name), o)
+			l.SetByHand[o.Namespace+"/"+o.Name] = kubeapply.SetByHand(o.ManagedFields)
 			l.Workloads[o.Namespace+"/"+o.Name] = workloadsOf(o)
 		}
 	}
@@ -168,42 +175,4 @@ func workloadsOf(p *corev1.Pod) []string {
 		}
 	}
 	return workloads
-}
-
-func appliesManifests(m metav1.ManagedFieldsEntry) bool {
-	return m.Operation == metav1.ManagedFieldsOperationApply ||
-		slices.Contains([]string{"kubectl-client-side-apply", "helm", "argocd-controller"}, m.Manager)
-}
-
-// editorsOf returns the managers of a spec's fields that apply no manifests, such as kubectl-patch.
-func editorsOf(managers []metav1.ManagedFieldsEntry) (names []string) {
-	for _, m := range managers {
-		if m.FieldsV1 == nil || appliesManifests(m) {
-			continue
-		}
-		if text, _ := m.FieldsV1.MarshalJSON(); strings.Contains(string(text), `"f:spec"`) {
-			names = append(names, m.Manager)
-		}
-	}
-	return names
-}
-
-// appliedKeys returns the keys of the labels and annotations that came from a manifest.
-func appliedKeys(managers []metav1.ManagedFieldsEntry) (keys []string) {
-	for _, m := range managers {
-		if m.FieldsV1 == nil || !appliesManifests(m) {
-			continue
-		}
-		var fields struct {
-			Metadata map[string]map[string]any `json:"f:metadata"`
-		}
-		text, _ := m.FieldsV1.MarshalJSON()
-		_ = json.Unmarshal(text, &fields) // the API server has written it
-		for _, of := range []string{"f:labels", "f:annotations"} {
-			for key := range fields.Metadata[of] {
-				keys = append(keys, strings.TrimPrefix(key, "f:"))
-			}
-		}
-	}
-	return keys
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,22 +21,6 @@ func Load(paths ...string) (cluster.Snapshot, error) {
 		return cluster.Snapshot{}, err
 	}
 	return r.snapshot(), nil
-}
-
-// LoadFinished is like Load, for manifests that are applied as they are. It also reads Stdin. A template or a kustomization that
-// is not built is a Problem.
-func LoadFinished(paths []string, stdin io.Reader) (cluster.Snapshot, error) {
-	r, err := load(paths, stdin)
-	if err != nil {
-		return cluster.Snapshot{}, err
-	}
-	s := r.snapshot()
-	if len(paths) > 0 && len(s.Problems) == 0 && !slices.ContainsFunc(slices.Collect(maps.Values(r.texts)), hasContent) {
-		return s, errors.New("the manifests are empty: check the command that has made them")
-	}
-	harmless := func(p cluster.Problem) bool { return p.Note && p.Reason != cluster.Unreadable }
-	s.Problems = append(r.unbuilt(), slices.DeleteFunc(s.Problems, harmless)...)
-	return s, nil
 }
 
 // loaded is the result of reading files once. It keeps their texts to find the lines of problems.
@@ -134,7 +117,7 @@ func (r loaded) read(fileOrigin origin, file string) {
 func (r loaded) add(fileOrigin origin, file string, text []byte) {
 	r.remove(file) // or the store would keep the objects of an earlier reading
 	r.texts[file] = text
-	r.put(file, parseAs(fileOrigin, file, text, r.intern))
+	r.put(file, parseAs(fileOrigin, file, text, r.intern, keepJSON))
 }
 
 // locate fills in the file and line of the problems that have none.

@@ -23,6 +23,7 @@ type contents struct {
 	// have been any object.
 	refused []key
 	invalid []cluster.InvalidRoute // the readable parts of the refused routes
+	written []written              // only with keepJSON
 	blank   bool                   // nothing but white space
 }
 
@@ -33,8 +34,12 @@ type parser struct {
 	origin         origin         // how the file was found, which decides whether other software's manifests are tolerated
 	problemCount   map[string]int // by kind of object, to limit how many are reported
 	template       bool           // an unrendered template was reported, which happens once for each file
+	keepsJSON      bool
 	contents
 }
+
+// keepJSON is the option of parseAs that fills contents.written.
+func keepJSON(p *parser) { p.keepsJSON = true }
 
 // parse reads a file of the directory of --source. That directory must have only manifests for Sallyport, so parse refuses
 // whatever it does not understand.
@@ -42,8 +47,11 @@ func parse(path string, text []byte, intern objects.Intern) contents {
 	return parseAs(sourceFolder, path, text, intern)
 }
 
-func parseAs(from origin, path string, text []byte, intern objects.Intern) contents {
+func parseAs(from origin, path string, text []byte, intern objects.Intern, options ...func(*parser)) contents {
 	p := parser{path: path, Intern: intern, origin: from, problemCount: map[string]int{}}
+	for _, option := range options {
+		option(&p)
+	}
 	p.read(text)
 	p.reportOmitted() // says how many problems were over the limit
 	return p.contents
