@@ -91,7 +91,7 @@ problem, 2 if the answer is incomplete, and 3 if a pod loses or changes a VIP or
 			switch {
 			case len(found.Problems) > 0:
 				return errAlreadyPrinted
-			case found.Objects == 0:
+			case found.Objects == 0 && len(found.Notes) == 0: // a note names the files that were not checked
 				fmt.Fprintln(cmd.OutOrStdout(), "no problems: the input has no objects that concern routes")
 			default:
 				fmt.Fprintln(cmd.OutOrStdout(), "no problems")

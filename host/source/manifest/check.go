@@ -90,7 +90,9 @@ func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name strin
 	r.locate(readProblems)
 	r.excuseUnbuilt(readProblems)
 	r.excuseUnbuilt(found)
-	checked.Notes = append(r.unbuilt(), checked.Notes...)
+	unbuilt := r.unbuilt()
+	checked.Problems = slices.DeleteFunc(slices.Clone(unbuilt), func(p cluster.Problem) bool { return p.Note })
+	checked.Notes = append(except(unbuilt, checked.Problems), checked.Notes...)
 	for _, p := range slices.Concat(endpointSlicesLast(cluster.SortProblems(readProblems)), cluster.SortProblems(found)) {
 		if p.Note {
 			checked.Notes = append(checked.Notes, p)

@@ -28,7 +28,7 @@ func LoadFinished(paths []string, stdin io.Reader) (all []*unstructured.Unstruct
 	if err != nil {
 		return nil, nil, err
 	}
-	problems := r.snapshot().Problems
+	problems := append(r.unbuilt(), r.snapshot().Problems...)
 	if len(paths) > 0 && len(problems) == 0 && !slices.ContainsFunc(slices.Collect(maps.Values(r.texts)), hasContent) {
 		return nil, nil, errors.New("the manifests are empty: check the command that has made them")
 	}
@@ -42,7 +42,7 @@ func LoadFinished(paths []string, stdin io.Reader) (all []*unstructured.Unstruct
 			all = append(all, o)
 		}
 	}
-	return all, append(r.unbuilt(), slices.DeleteFunc(problems, isHarmless)...), nil
+	return all, slices.DeleteFunc(problems, isHarmless), nil
 }
 
 func isHarmless(p cluster.Problem) bool { return p.Note && p.Reason != cluster.Unreadable }

@@ -1,11 +1,10 @@
 package manifest
 
 import (
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
-
-	"sigs.k8s.io/yaml"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
@@ -29,6 +28,8 @@ type kustomization struct {
 	PatchesStrategicMerge    []string // paths, or patches themselves
 
 	file string
+	// mistake says why kustomize would reject the file, or is nil.
+	mistake *cluster.Problem
 }
 
 type patch struct {
@@ -51,7 +52,8 @@ func (e edit) patches(kind string) bool {
 type kustomized struct {
 	isPatch map[string]bool
 	edits   map[string]edit
-	editors map[string][]string // by kustomization.yaml: the files that it edits
+	editors map[string][]string       // by kustomization.yaml: the files that it edits
+	all     map[string]*kustomization // by file
 }
 
 // add reads the kustomizations in the files' directories.
@@ -67,6 +69,7 @@ func (z kustomized) add(files []string) {
 		if k == nil {
 			continue
 		}
+		z.all[k.file] = k
 		for _, p := range k.patches() {
 			z.isPatch[filepath.Join(dir, p.Path)] = true
 		}
@@ -80,24 +83,6 @@ func (z kustomized) add(files []string) {
 			z.edits[resource] = edit{e.renames || own.renames, e.moves || own.moves, append(e.kinds, own.kinds...)}
 		}
 	}
-}
-
-// readKustomization returns nil if the directory has none.
-func readKustomization(dir string) *kustomization {
-	for _, name := range []string{"kustomization.yaml", "kustomization.yml", "Kustomization"} {
-		k := &kustomization{file: filepath.Join(dir, name)}
-		text, err := safefile.Read(k.file, MostFile)
-		if err != nil {
-			continue
-		}
-		for _, d := range split(decode(text)) {
-			if !d.tooLarge() && d.aliasBytes() <= MostAliasBytes {
-				_ = yaml.Unmarshal(d.text, k) // errors in it are for kustomize to report
-			}
-		}
-		return k
-	}
-	return nil
 }
 
 func (k *kustomization) patches() []patch {
@@ -172,15 +157,25 @@ func (r loaded) excuseUnbuilt(found []cluster.Problem) {
 	}
 }
 
-// unbuilt returns a note for each kustomization that edits objects which concern routes.
-func (r loaded) unbuilt() (notes []cluster.Problem) {
+// unbuilt returns the mistakes of the kustomizations. It adds a note for each that edits objects which concern routes, or builds
+// a file that was not read.
+func (r loaded) unbuilt() (found []cluster.Problem) {
 	concernsRoutes := func(file string) bool {
 		return slices.ContainsFunc(kindsOfOurs, func(kind string) bool { return r.has(file, kind) })
 	}
-	for file, resources := range r.kustomized.editors {
-		if slices.ContainsFunc(resources, concernsRoutes) {
-			notes = append(notes, unchecked(file, 0, "its changes were not checked: check the output of kubectl kustomize"))
+	isUnread := func(file string) bool {
+		_, err := os.Stat(file) // a resource may also be a URL
+		return err == nil && r.files[file] == nil && !r.kustomized.isPatch[file]
+	}
+	for file, k := range r.kustomized.all {
+		switch {
+		case k.mistake != nil:
+			found = append(found, *k.mistake)
+		case slices.ContainsFunc(k.resources(map[string]bool{}), isUnread):
+			found = append(found, unchecked(file, 0, "not all of its resources were checked: check the output of kubectl kustomize"))
+		case slices.ContainsFunc(r.kustomized.editors[file], concernsRoutes):
+			found = append(found, unchecked(file, 0, "its changes were not checked: check the output of kubectl kustomize"))
 		}
 	}
-	return cluster.SortProblems(notes)
+	return cluster.SortProblems(found)
 }

@@ -46,3 +46,46 @@ func TestCheckFailsAKustomizationOnlyForWhatItsBuildKeeps(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckNamesABrokenKustomizationFirst(t *testing.T) {
+	const everyOtherField = `{apiVersion: a, kind: b, metadata: {}, openapi: {}, images: [], imageTags: [], replicas: [], sortOptions: {},
+crds: [], vars: [], configMapGenerator: [], secretGenerator: [], helmGlobals: {}, helmCharts: [], generatorOptions: {},
+configurations: [], generators: [], validators: [], buildMetadata: [], Resources: [], bases: [], bases: []}`
+	for text, want := range map[string]string{
+		"namespace: shop\nresources: [a.yaml\n": "kustomize cannot build",
+		"resources:\n\t- a.yaml\n":              "kustomization.yaml:2",
+		"namespace: shop\npatches: a.yaml\n":    "patches has a value of the wrong type",
+		"namespace: shop\npatchs: []\n":         "write patches",
+		"# nothing\n":                           "it is empty",
+		"- a.yaml\n":                            "no fields",
+		"namespace: {{ .Team }}\n":              "",
+		everyOtherField:                         "",
+	} {
+		dir := t.TempDir()
+		file := filepath.Join(dir, "kustomization.yaml")
+		write(t, file, text)
+		write(t, filepath.Join(dir, "a.yaml"), "{apiVersion: sallyport.dev/v1alpha1, kind: EgressRoute, metadata: {name: patch}}")
+		for _, path := range []string{dir, file} {
+			found, err := Check([]string{path}, nil, nil)
+			must(t, err)
+			named := len(found.Problems) > 0 && found.Problems[0].File == file
+			if named != (want != "") || (named && !strings.Contains(found.Problems[0].String(), want)) {
+				t.Errorf("%s with %q has the problems %v, want %q first", path, text, found.Problems, want)
+			}
+		}
+	}
+}
+
+func TestAnOverlayAloneIsNotTakenForChecked(t *testing.T) {
+	dir := t.TempDir()
+	write(t, filepath.Join(dir, "base/web.yaml"), web)
+	write(t, filepath.Join(dir, "base/kustomization.yaml"), "resources: [web.yaml]\n")
+	write(t, filepath.Join(dir, "prod/kustomization.yaml"), "resources: [../base]\n")
+	overlay := []string{filepath.Join(dir, "prod")}
+	if found, err := Check(overlay, nil, nil); err != nil || len(found.Notes) != 1 || len(found.Problems) > 0 {
+		t.Errorf("check finds %+v: %v", found, err)
+	}
+	if _, problems, err := LoadFinished(overlay, nil); err != nil || len(problems) != 1 {
+		t.Errorf("a preview has the problems %v: %v", problems, err)
+	}
+}

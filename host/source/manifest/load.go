@@ -35,7 +35,7 @@ type loaded struct {
 
 func load(paths []string, stdin io.Reader) (loaded, error) {
 	r := loaded{store: newStore(), intern: objects.NewIntern(), texts: map[string][]byte{}, sources: map[string]string{}}
-	r.kustomized = kustomized{map[string]bool{}, map[string]edit{}, map[string][]string{}}
+	r.kustomized = kustomized{map[string]bool{}, map[string]edit{}, map[string][]string{}, map[string]*kustomization{}}
 	var errs []error
 	addNamed := func(name string, text []byte, err error) {
 		if errs = append(errs, err); err == nil {
@@ -55,6 +55,8 @@ func load(paths []string, stdin io.Reader) (loaded, error) {
 			errs = append(errs, err)
 		case info.IsDir():
 			errs = append(errs, r.readFolder(path))
+		case slices.Contains(kustomizationNames, filepath.Base(path)) && info.Mode().IsRegular():
+			r.kustomized.add([]string{path})
 		default:
 			text, err := safefile.ReadFileOrPipe(path, MostFile)
 			addNamed(path, text, err)
@@ -96,7 +98,7 @@ func (r loaded) readFolder(dir string) error {
 			if filepath.Dir(file) != dir { // the first loop has read the others
 				r.read(sourceFolder, file)
 			}
-		case r.kustomized.isPatch[file]:
+		case r.kustomized.isPatch[file], r.kustomized.all[file] != nil:
 			r.remove(file)
 		default:
 			r.read(checkedFolder, file)
