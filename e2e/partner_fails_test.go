@@ -105,3 +105,37 @@ func TestAPartnerThatAnswersIsNotBlamed(t *testing.T) {
 		}
 	}
 }
+
+// An open connection keeps passing the firewall, so the VIP has no reason to move.
+func TestAPartnerIsNotOKWhileTheHoldersFirewallDropsTheSYNs(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, lab.Options{}) // of its own: doctor reports the drops for minutes
+	w.begin()
+	holder := w.holder()
+	becomes := func(want string) {
+		t.Helper()
+		w.await(func() error {
+			_, _ = w.SeenAs(selected(1), partner, 100*time.Millisecond) // an attempt
+			h := w.status(lab.Gateway, holder).Routes[0].RouteHealth
+			if h.Partner == status.PartnerFailing {
+				t.Fatalf("the partner is blamed: %+v", h)
+			}
+			if h.Partner != want {
+				return fmt.Errorf("the holder has %+v", h)
+			}
+			return nil
+		})
+	}
+	w.seenEventually(selected(1), partner, theVIP)
+	stream, err := w.StartStream(selected(1), partner, 100*time.Millisecond)
+	w.must(err)
+	defer stream.Stop()
+	becomes(status.PartnerOK)
+	w.nft(lab.NodeName(holder), "table inet own { chain out { type filter hook forward priority 0; oifname eth0 tcp flags syn drop; }; }")
+	becomes("")
+	if now := w.holder(); now != holder {
+		t.Fatalf("the VIP has moved to n%d", now)
+	}
+	w.nft(lab.NodeName(holder), "delete table inet own")
+	becomes(status.PartnerOK)
+}

@@ -270,6 +270,17 @@ func (f failure) problem() cluster.Problem {
 	return cluster.PartnerStoppedAnswering.On(cluster.KindRoute.Named(f.route), message)
 }
 
+// lastAnswers returns when each route's partners last answered this holder.
+func (l *ledger) lastAnswers() map[uint16]time.Time {
+	last := map[uint16]time.Time{}
+	for d, h := range l.histories {
+		if h.answered.After(last[d.route]) {
+			last[d.route] = h.answered
+		}
+	}
+	return last
+}
+
 // verdicts returns the failures, sorted, and the IDs of the healthy routes: those with an answer within idleAfter, and no
 // attempt that has been unanswered for doubtAfter.
 func (l *ledger) verdicts(now time.Time) (failures []failure, answered map[uint16]bool) {

@@ -75,11 +75,16 @@ func (w *Watch) count(in *tally, vip netip.Addr, f flows.Flow) {
 	in.add(target{snat.RouteOf(f.Mark), cmp.Or(f.BlockAddr, vip), netip.AddrPortFrom(f.Dst, f.DstPort)})
 }
 
+// Firewall is the host's own firewall. A SYN that it drops causes no conntrack event, and so is no attempt.
+type Firewall interface {
+	MayHaveDropped(route uint16, after time.Time) bool
+}
+
 // Part returns the watch's task, problems and status, for the gateway to run and report. file keeps the ledger across restarts.
 // board publishes this gateway's failing partners by gossip, and members has those of the other gateways.
-func (w *Watch) Part(env part.Env, file string, board *news.Board, members func() []gossip.Member) part.Part {
+func (w *Watch) Part(env part.Env, file string, board *news.Board, members func() []gossip.Member, firewall Firewall) part.Part {
 	ev := &evaluator{
-		Watch: w, env: env, board: board, members: members, anchors: conntrack.AnchorsOf(env.PolicyRoutes),
+		Watch: w, env: env, board: board, members: members, firewall: firewall, anchors: conntrack.AnchorsOf(env.PolicyRoutes),
 		ledger: ledger{histories: map[destination]*history{}}, file: ledgerFile{path: file}, cutLists: cutLists{},
 	}
 	board.Edit(func(n *news.News) { n.NoVerdicts = true })
@@ -125,6 +130,7 @@ type evaluator struct {
 	env      part.Env
 	board    *news.Board
 	members  func() []gossip.Member
+	firewall Firewall
 	anchors  conntrack.Anchors // maps a cloud's private addresses in conntrack entries to their VIPs
 	ledger   ledger            // decides which destinations are failing
 	attempts conntrack.Attempts
@@ -182,6 +188,11 @@ func (ev *evaluator) evaluate(now time.Time) {
 		}
 	}
 	failures, answered := l.verdicts(now)
+	for route, at := range l.lastAnswers() {
+		if now.Sub(at) >= doubtAfter && ev.firewall.MayHaveDropped(route, at) {
+			delete(answered, route)
+		}
+	}
 	if len(l.routes) > 0 {
 		ev.advertise(failures, holds)
 	}

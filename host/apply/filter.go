@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/hostfirewall"
@@ -21,6 +22,7 @@ import (
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
+	"github.com/sallyport/sallyport/snat"
 )
 
 // NFTables is the name of the packet filter in the status and the metrics.
@@ -214,6 +216,14 @@ func (f *Filter) Count(ctx context.Context) { f.hostFirewall.count(ctx) }
 // forwarded packets of one of the routes.
 func (f *Filter) Outages(routes []cluster.PlannedRoute) []cluster.Outage {
 	return f.hostFirewall.outages(routes)
+}
+
+// MayHaveDropped reports whether the host's firewall has dropped pods' packets after the time, while the route had traffic. Only
+// a gateway knows that. The counters do not show whose packets those were.
+func (f *Filter) MayHaveDropped(route uint16, after time.Time) bool {
+	f.hostFirewall.mu.Lock()
+	defer f.hostFirewall.mu.Unlock()
+	return f.hostFirewall.suspectedAfter[snat.RouteCounter(route)].After(after)
 }
 
 // Notes returns a note for the status if the host's firewall forwards no packet of the node's own pods. That is not among the

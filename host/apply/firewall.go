@@ -46,6 +46,9 @@ type firewall struct {
 	vips               map[bool][]netip.Addr // by family: the addresses that nodes tunnel to
 	prefilteredDevices map[bool][]string     // by family: devices whose packets the CNI has already filtered
 	losses             map[bool]*losses      // by family
+	// suspectedAfter has, by a counter's name, the start of the last period in which that counter rose while the firewall dropped
+	// pods' packets.
+	suspectedAfter map[string]time.Time
 }
 
 // losses tracks the host firewall's drops in one address family, for each kind of packet.
@@ -57,6 +60,7 @@ type losses struct {
 	// arrivedAtLastPass is the value of the counter snat.Arrived when a tunnel packet last passed the firewall. That counter has
 	// only the tunnel packets from nodes, and none of a port scan.
 	arrivedAtLastPass netfilter.Counts
+	readAt            time.Time // when counts was read
 }
 
 // The kinds of packet whose losses are counted.
@@ -75,7 +79,7 @@ var lossHooks = [...]netfilter.Hook{
 
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	w := &firewall{
-		accepts: accepts, applier: applier, log: log, keepsCounters: map[bool]bool{},
+		accepts: accepts, applier: applier, log: log, keepsCounters: map[bool]bool{}, suspectedAfter: map[string]time.Time{},
 		needsAccepts: map[bool]bool{}, vips: map[bool][]netip.Addr{}, prefilteredDevices: map[bool][]string{}, losses: map[bool]*losses{false: {}, true: {}},
 	}
 	w.loop = reconcile.New("firewall", log, w.reconcileOnce)
@@ -281,6 +285,7 @@ func (w *firewall) count(ctx context.Context) {
 	w.mu.Lock() // also for the readings, because an older one must not follow a newer one
 	defer w.mu.Unlock()
 	for ipv6, l := range w.losses {
+		earlier := l.counts
 		counts, err := w.applier.CountersOf(ctx, hostfirewall.CountingName, ipv6)
 		if err == nil && len(counts) > 0 {
 			l.counts, err = w.applier.CountersOf(ctx, w.accepts.Table, ipv6)
@@ -289,6 +294,8 @@ func (w *firewall) count(ctx context.Context) {
 			continue // the status reports it
 		}
 		now := time.Now()
+		w.noteSuspects(earlier, l.counts, l.readAt)
+		l.readAt = now
 		for kind, hook := range lossHooks {
 			// The shared table counts the tunnel's outer packets. Forwarded packets are counted in this process's own table.
 			lost, passed := hostfirewall.Dropped(counts, hook)
@@ -314,6 +321,19 @@ func (w *firewall) count(ctx context.Context) {
 		}
 		if !l.kind[inZone].blocked() && !l.kind[fromPods].blocked() {
 			l.countsAtLastPass = l.counts
+		}
+	}
+}
+
+// noteSuspects updates suspectedAfter from two readings, of which the earlier is from the time since.
+func (w *firewall) noteSuspects(earlier, counts map[string]netfilter.Counts, since time.Time) {
+	before, _ := hostfirewall.DroppedFromPods(earlier)
+	if dropped, _ := hostfirewall.DroppedFromPods(counts); earlier == nil || dropped <= before {
+		return
+	}
+	for name := range counts {
+		if counts[name] != earlier[name] {
+			w.suspectedAfter[name] = since
 		}
 	}
 }
