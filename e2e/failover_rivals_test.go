@@ -97,10 +97,9 @@ func TestAForeignOwnerOfTheVIPIsMetAndNamed(t *testing.T) {
 		t.Errorf("the holder announced %d times within %v, want %d at most", len(said), time.Since(struck), allowed)
 	}
 	for _, j := range pods {
-		for _, p := range w.status(lab.Gateway, j).Problems {
-			if strings.Contains(p.Message, "claims it as well") {
-				t.Errorf("n%d, which stands by, takes the claim for a conflict: %s", j, p)
-			}
+		w.says(lab.Gateway, j, theVIP.String(), lab.NodeMAC(4).String(), "claims it as well") // from the holder's news
+		if v := w.status(lab.Gateway, j).VIPs[0]; v.DuplicateOwners > 0 {
+			t.Errorf("n%d, which stands by, takes the claim for a conflict: %+v", j, v)
 		}
 	}
 	if now := w.holder(); now != holder {

@@ -231,7 +231,9 @@ func TestARouteLeavesANeighbourItsAddress(t *testing.T) {
 	w.startPrograms()
 	for range 2 {
 		for _, vip := range w.spares {
-			w.says(lab.Gateway, w.holderOf(vip), vip.String(), "give its routes another VIP")
+			for _, j := range append([]int{w.holderOf(vip)}, w.Options.GatewayNodes...) {
+				w.says(lab.Gateway, j, vip.String(), "give its routes another VIP")
+			}
 		}
 		w.connectsInBothFamilies(lab.Router, w.spares[0])
 		w.handOverSpares()
@@ -242,6 +244,11 @@ func TestARouteLeavesANeighbourItsAddress(t *testing.T) {
 	w.sh(occupant, "ip address del %s/24 dev eth0; ip address del %s/120 dev eth0", w.spares[0], w.spares[1])
 	for i, f := range families {
 		w.seenEventually(selected(1), f.partner, w.spares[i])
+	}
+	for _, j := range w.Options.GatewayNodes {
+		await.True(t, "the report has ended", func() bool {
+			return !strings.Contains(fmt.Sprint(w.status(lab.Gateway, j).Problems), "give its routes another VIP")
+		})
 	}
 }
 

@@ -111,7 +111,7 @@ type Gateway struct {
 	egress    *egress.Routes        // routes each VIP's packets out of the VIP's interface
 	fastPath  *offload.Path         // the BPF fast path
 
-	board    *news.Board              // advertises key fingerprints and failing partners by gossip
+	board    *news.Board              // advertises key fingerprints, failing partners and conflicts by gossip
 	partners partners.Watch           // finds partners that have stopped answering
 	keys     atomic.Pointer[keyState] // the last reading of the gossip key file
 	stopped  atomic.Bool              // the gateway has given up its VIPs for good

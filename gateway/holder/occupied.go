@@ -181,9 +181,9 @@ func (o *Owner) SetReach(addr netip.Addr, reach election.Reach) {
 	o.electionLoop.machine.SetReach(addr.String(), reach)
 }
 
-// occupiedProblems returns a problem for each occupied address on this host. others are the VIPs' remaining addresses, which are
+// OccupiedProblems returns a problem for each occupied address on this host. others are the VIPs' remaining addresses, which are
 // fenced as usual.
-func (o *Owner) occupiedProblems() (problems []cluster.Problem, others []netip.Addr) {
+func (o *Owner) OccupiedProblems() (problems []cluster.Problem, others []netip.Addr) {
 	own, floating := o.hostAddresses()
 	others = o.watch.fencedAddrs()
 	for _, added := range o.watch.addedByOthers() {

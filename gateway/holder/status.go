@@ -141,7 +141,7 @@ func (o *Owner) Describe(s *status.Status) {
 func (o *Owner) Problems() []cluster.Problem {
 	// occupied has the problems of the VIP addresses that this host uses for something else. LeftBehind reports those of the
 	// other addresses that software such as keepalived has left here. o.listings reports the Nodes that list a VIP as their address.
-	occupied, others := o.occupiedProblems()
+	occupied, others := o.OccupiedProblems()
 	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, check.LeftBehind(o.cfg.Host, others))
 	problems = append(problems, o.cfg.Gossip.Problems()...)
 	for _, text := range o.electionLoop.problems() {

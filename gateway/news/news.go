@@ -25,6 +25,38 @@ type News struct {
 	FailingAsHolder int       `cbor:"4,keyasint,omitempty"`
 	// NoVerdicts is true after a start, until Failing is valid.
 	NoVerdicts bool `cbor:"5,keyasint,omitempty"`
+	// Conflicts are the VIPs that the gateway has found on another host, or in other software.
+	Conflicts []Conflict `cbor:"6,keyasint,omitempty"`
+}
+
+// Conflict is a gateway's problem with an address that someone else has.
+type Conflict struct {
+	_    struct{} `cbor:",toarray"`
+	Code cluster.Code
+	Addr netip.Addr
+	// Message is "" if it did not fit.
+	Message string
+}
+
+// shortened returns the news without their least important part, and false if no part can go. The messages go first, from the
+// last one on. Failing partners go before conflicts, because Lacking tells of them.
+func (n News) shortened() (News, bool) {
+	for i, c := range slices.Backward(n.Conflicts) {
+		if c.Message != "" {
+			n.Conflicts = slices.Clone(n.Conflicts)
+			n.Conflicts[i].Message = ""
+			return n, true
+		}
+	}
+	switch {
+	case len(n.Failing) > 0:
+		n.Failing = n.Failing[:len(n.Failing)*3/4]
+	case len(n.Conflicts) > 0:
+		n.Conflicts = n.Conflicts[:len(n.Conflicts)*3/4]
+	default:
+		return n, false
+	}
+	return n, true
 }
 
 // Lacking returns how many failing partners of the held VIPs did not fit.
@@ -58,18 +90,21 @@ func NewBoard(blocks cluster.Blocks, publish func(advert []byte)) *Board {
 	return &Board{blocks: blocks.Encode(), publish: publish}
 }
 
-// Edit changes the news and publishes it, with as many of Failing as fit.
+// Edit changes the news and publishes it, as far as they fit.
 func (b *Board) Edit(change func(*News)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	change(&b.own)
-	for shortened := b.own; ; shortened.Failing = shortened.Failing[:len(shortened.Failing)*3/4] {
-		encoded, _ := cbor.Marshal(shortened) // all its types can be encoded
-		if advert := slices.Concat(b.blocks, []byte{0}, encoded); len(advert) <= maxAdvertBytes || len(shortened.Failing) == 0 {
-			b.published = shortened
+	for n := b.own; ; {
+		encoded, _ := cbor.Marshal(n) // all its types can be encoded
+		advert := slices.Concat(b.blocks, []byte{0}, encoded)
+		shorter, canShorten := n.shortened()
+		if len(advert) <= maxAdvertBytes || !canShorten {
+			b.published = n
 			b.publish(advert)
 			return
 		}
+		n = shorter
 	}
 }
 

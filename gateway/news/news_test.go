@@ -4,6 +4,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
@@ -27,5 +28,17 @@ func TestNewsFollowsTheBlocksAndFitsADatagram(t *testing.T) {
 	}
 	if got := cluster.DecodeBlocks(advert); !maps.Equal(got, blocks) {
 		t.Errorf("the blocks are %v", got)
+	}
+}
+
+func TestConflictsLoseTheirMessagesFirst(t *testing.T) {
+	var advert []byte
+	conflict := Conflict{Code: cluster.AddressConflict.Code, Addr: netip.MustParseAddr("192.0.2.10"), Message: strings.Repeat("x", 200)}
+	NewBoard(nil, func(a []byte) { advert = a }).Edit(func(n *News) {
+		n.Conflicts, n.Failing = slices.Repeat([]Conflict{conflict}, 20), make([]Failing, 5)
+	})
+	n := Of(gossip.Member{Advert: string(advert)})
+	if len(advert) > maxAdvertBytes || len(n.Conflicts) != 20 || n.Conflicts[0] != conflict || len(n.Failing) != 5 {
+		t.Errorf("%d bytes have %v", len(advert), n)
 	}
 }
