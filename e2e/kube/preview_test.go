@@ -83,7 +83,7 @@ func TestAChangeIsPreviewed(t *testing.T) {
 	}
 	t.Cleanup(func() { kubectl(t, "", "delete", "pods", "-A", "--all", "--force") })
 	versions := func() string {
-		out, err := server.Kubectl(t.Context(), "", "get", "egressroutes,pods,namespaces", "-A", "-o", "jsonpath={..resourceVersion}")
+		out, err := server.Kubectl(t.Context(), "", "get", "egressroutes,pods,namespaces", "-A", "-o", "jsonpath={range .items[*]}{.metadata.name}={.metadata.resourceVersion} {end}")
 		must(t, err)
 		return out
 	}
@@ -136,8 +136,8 @@ spec: {template: {metadata: {annotations: {sallyport.dev/egress-routes: crm}}, s
 	if err := json.Unmarshal([]byte(out), &answer); err != nil || fmt.Sprint(answer) != "{[{[shop/cart-0]} {[shop/web-0 shop/web-1]}] true [shop]}" {
 		t.Errorf("%v: %s", err, out)
 	}
-	if versions() != before {
-		t.Error("a preview has changed an object")
+	if after := versions(); after != before {
+		t.Errorf("a preview has changed an object: the versions were\n%s\nand are\n%s", before, after)
 	}
 }
 
