@@ -21,7 +21,8 @@ func (r *Gateway) advertiseConflicts(healthProblems []cluster.Problem) {
 	occupied, _ := r.owner.OccupiedProblems()
 	var conflicts []news.Conflict
 	for _, p := range slices.Concat(s.Problems, occupied, healthProblems) {
-		if addr, err := netip.ParseAddr(p.Object.Name); err == nil && p.Object.Kind == cluster.KindVIP && p.Reason == cluster.Duplicate {
+		addr, err := netip.ParseAddr(p.Object.Name)
+		if err == nil && p.Object.Kind == cluster.KindVIP && p.Reason == cluster.Duplicate {
 			conflicts = append(conflicts, news.Conflict{Code: p.Code, Addr: addr, Message: p.Message})
 		}
 	}
@@ -37,7 +38,8 @@ func (r *Gateway) addOthersConflicts(s *status.Status) {
 		known := s.Problems
 		for _, c := range news.Of(m).Conflicts {
 			kind, isDeclared := c.Code.Kind()
-			p := kind.On(cluster.KindVIP.Named(c.Addr.String()), cmp.Or(c.Message, kind.Meaning+": see the status of gateway "+m.Name))
+			message := cmp.Or(c.Message, kind.Meaning+": see the status of gateway "+m.Name)
+			p := kind.On(cluster.KindVIP.Named(c.Addr.String()), message)
 			isSame := func(other cluster.Problem) bool { return other.Code == p.Code && other.Object == p.Object }
 			if isDeclared && !slices.ContainsFunc(known, isSame) {
 				s.Problems = append(s.Problems, p)

@@ -9,8 +9,8 @@
 // A partner that is down looks the same as one that blocks the VIP, and so does a fault behind the gateways' router. Another
 // gateway would do no better, so a failing target causes no failover.
 //
-// A SYN that the holder's own firewall drops never reaches the partner, and is not held against it. But a route that may have lost
-// one since its last answer no longer counts as answered.
+// A SYN that the holder's own firewall drops never reaches the partner, and is not held against it. But a route that may have
+// lost one since its last answer no longer counts as answered.
 //
 // Standbys learn the targets from the replicated connections, and which of them are failing from the holder's gossip (package
 // news). A new holder continues with both, and so does a gateway that restarts.

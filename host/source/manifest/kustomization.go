@@ -37,8 +37,8 @@ func readKustomization(dir string) *kustomization {
 			continue
 		}
 		if line, cause := k.parse(decode(text)); cause != "" && !isUnrendered(text) {
-			p := cluster.FileUnreadable.On(cluster.Object{Name: k.file}, "kustomize cannot build this file: "+cause).In(k.file, line)
-			k.mistake = &p
+			p := cluster.FileUnreadable.On(cluster.Object{Name: k.file}, "kustomize cannot build this file: "+cause)
+			k.mistake = new(p.In(k.file, line))
 		}
 		return k
 	}

@@ -172,7 +172,7 @@ func (r loaded) unbuilt() (found []cluster.Problem) {
 		case k.mistake != nil:
 			found = append(found, *k.mistake)
 		case slices.ContainsFunc(k.resources(map[string]bool{}), isUnread):
-			found = append(found, unchecked(file, 0, "not all of its resources were checked: check the output of kubectl kustomize"))
+			found = append(found, unchecked(file, 0, "some resources were not checked: check the output of kubectl kustomize"))
 		case slices.ContainsFunc(r.kustomized.editors[file], concernsRoutes):
 			found = append(found, unchecked(file, 0, "its changes were not checked: check the output of kubectl kustomize"))
 		}
