@@ -53,6 +53,21 @@ var (
 		Meaning: "a node gets no new pods until its agent has rules",
 		Fix:     "repair the node's agent",
 	})
+	NodeLostAgent = declare(ProblemKind{
+		Code: "node-lost-agent", Reason: Misconfigured, Check: "installation", CausesOthers: true,
+		Meaning: "a node has Sallyport's rules and CNI plugin, but no agent pod",
+		Fix:     "let an agent run there, or clean the node with the command that the message gives",
+	})
+	NodePolicySkipped = declare(ProblemKind{
+		Code: "node-policy-skipped", Reason: Misconfigured, Check: "installation",
+		Meaning: "the API server does not enforce the admission policy for new nodes",
+		Fix:     "wait a minute after an install, then repeat the helm command to restore its bindings, and then restart the API server",
+	})
+	KindUnread = declare(ProblemKind{
+		Code: "kind-unread", Reason: Unreadable, Check: "installation", CausesOthers: true, OwnCause: true,
+		Meaning: "the command cannot list one kind of object, so its report is incomplete",
+		Fix:     "check the API server, and repeat the command",
+	})
 	PodUnhealthy = declare(ProblemKind{
 		Code: "pod-unhealthy", Check: "installation", CausesOthers: true,
 		Meaning: "a gateway or agent does not run, answer or apply its rules",

@@ -566,6 +566,31 @@ tests:
           - {labels: '{alertname="SallyportProblem"}', value: 1}
       - expr: ALERTS{alertstate="firing"}
         eval_time: 14m
+  - name: SallyportNodeWithoutAgent is one alert for all gateways, also while one restarts
+    interval: 15s
+    input_series:
+      - series: 'sallyport_vip_held{vip="v",instance="a"}'
+        values: '1x60'
+      - series: 'sallyport_nodes_without_agent{instance="a",state="lost"}'
+        values: '2x20 0x40'
+      - series: 'sallyport_nodes_without_agent{instance="b",state="lost"}'
+        values: '2x40 0x20'
+      - series: 'sallyport_nodes_without_agent{instance="a",state="waiting"}'
+        values: '0x60'
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 179s
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 180s
+        exp_samples:
+          - labels: 'ALERTS{alertname="SallyportNodeWithoutAgent",alertstate="firing",severity="warning",state="lost"}'
+            value: 1
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 600s
+        exp_samples:
+          - {labels: '{alertname="SallyportNodeWithoutAgent"}', value: 1}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 615s
   - name: SallyportNotDelivered lasts through the handovers that it causes
     interval: 15s
     input_series:

@@ -63,6 +63,7 @@ func TestAdmissionPolicies(t *testing.T) {
 	must(t, err)
 	s.do(t, "", "wait", "--for=condition=Established", "--timeout=1h", "crd/egressroutes.sallyport.dev")
 	t.Run("only nodes that get an agent are held", s.holdsNewNodes)
+	t.Run("only a fail-closed route holds nodes", s.needsAFailClosedRoute)
 	t.Run("an agent releases its own node and changes nothing else", s.releasesItsNode)
 	t.Run("the example policy protects objects in use", s.refusesDeletions)
 	t.Run("a pod with hostNetwork cannot name a route", s.refusesHostNetwork)
@@ -76,6 +77,8 @@ func TestAdmissionPolicies(t *testing.T) {
 const (
 	notReady = "node.kubernetes.io/not-ready"
 	booted   = "nodeInfo: {bootID: b2}"
+	anyRoute = `{apiVersion: sallyport.dev/v1alpha1, kind: EgressRoute, metadata: {name: %s},
+		spec: {failClosed: %t, vip: 192.0.2.10, namespaceSelector: {}, destinations: [{cidr: 203.0.113.0/24}]}}`
 )
 
 // holds waits until the policy refuses, or allows, the removal of a node's taint.
@@ -117,6 +120,7 @@ func (s policyAPI) holdsNewNodes(t *testing.T) {
 	for _, n := range nodes { // the API server adds the taint notReady
 		fmt.Fprintf(&manifests, "---\n{apiVersion: v1, kind: Node, metadata: {name: %s, %s}, spec: {taints: [%s]}, status: {%s}}\n", n.name, n.metadata, n.taint, n.status)
 	}
+	s.do(t, fmt.Sprintf(anyRoute, "closed", true), "create", "-f-")
 	// An error in an expression would otherwise look like a node that gets no agent.
 	s.do(t, "", "patch", "validatingadmissionpolicy", "sallyport-new-nodes", "--type=merge", "-p", `{"spec":{"failurePolicy":"Fail"}}`)
 	s.do(t, manifests.String(), "create", "-f-")
@@ -131,6 +135,20 @@ func (s policyAPI) holdsNewNodes(t *testing.T) {
 	if got := s.do(t, "", "get", "daemonset", "sallyport-agent", "-n", namespace, tolerations); !contains(got, "team:", notReady+":NoSchedule", "unreachable:NoSchedule", startupTaint) {
 		t.Errorf("the agents tolerate only %s", got)
 	}
+}
+
+func (s policyAPI) needsAFailClosedRoute(t *testing.T) {
+	s.do(t, "", "delete", "egressroute", "closed")
+	s.holds(t, false, "plain", notReady)
+	// An upgrade from 0.8.0 changes the policy before its binding.
+	binding := []string{"patch", "validatingadmissionpolicybinding", "sallyport-new-nodes", "--type=merge", "-p"}
+	s.do(t, "", append(binding, `{"spec":{"paramRef":null}}`)...)
+	s.holds(t, true, "plain", notReady)
+	s.do(t, fmt.Sprintf(anyRoute, "open", false), "create", "-f-")
+	s.do(t, "", append(binding, `{"spec":{"paramRef":{"selector":{},"parameterNotFoundAction":"Allow"}}}`)...)
+	s.holds(t, false, "plain", notReady)
+	s.do(t, "", "patch", "egressroute", "open", "--type=merge", "-p", `{"spec":{"failClosed":null}}`)
+	s.holds(t, true, "plain", notReady)
 }
 
 // The deletion of the namespace removes the agents, and leaves the policy.

@@ -74,7 +74,12 @@ func kubectl(t testing.TB, input string, args ...string) {
 // as gives a kubeconfig with the rights of another user only.
 func as(t testing.TB, user string) string {
 	t.Helper()
-	config, err := clientcmd.LoadFromFile(server.Kubeconfig)
+	return impersonate(t, server.Kubeconfig, user)
+}
+
+func impersonate(t testing.TB, kubeconfig, user string) string {
+	t.Helper()
+	config, err := clientcmd.LoadFromFile(kubeconfig)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport/sallyport/cmd/sallyport/uninstall"
 	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // leaving is a release in a namespace of its own, whose DaemonSets no controller follows.
@@ -66,7 +67,8 @@ func (l *leaving) node(name, ready string) {
 	l.t.Helper()
 	l.do(fmt.Sprintf(`{apiVersion: v1, kind: Node, metadata: {name: %s}}`, name), "create", "-f", "-")
 	l.t.Cleanup(func() { l.do("", "delete", "node", name, "--wait=false") })
-	l.do("", "patch", "node", name, "--subresource=status", "--type=merge", "-p", `{"status":{"conditions":[{"type":"Ready","status":"`+ready+`"}]}}`)
+	l.do("", "patch", "node", name, "--subresource=status", "--type=merge", "-p",
+		`{"status":{"nodeInfo":{"bootID":"b"},"conditions":[{"type":"Ready","status":"`+ready+`"}]}}`)
 }
 
 func (l *leaving) run(timeout, absentAfter time.Duration) error {
@@ -76,7 +78,7 @@ func (l *leaving) run(timeout, absentAfter time.Duration) error {
 		l.t.Fatal(err)
 	}
 	u, err := uninstall.New(config, uninstall.Config{
-		Namespace: l.namespace, Gateway: "gateway", Agent: "agent", Cleanup: "cleanup", OutsideBinding: l.namespace,
+		Namespace: l.namespace, Gateway: "gateway", Agent: "agent", Cleanup: "cleanup", OutsideBinding: l.namespace, ReleaseNodes: true,
 		Timeout: timeout, AbsentAfter: absentAfter, Interval: 20 * time.Millisecond,
 	}, slog.New(slog.NewTextHandler(&l.log, nil)))
 	if err != nil {
@@ -138,14 +140,21 @@ func TestUninstallNamesAndLeavesANodeThatIsNotReady(t *testing.T) {
 	l.node("absent-b", "Unknown")
 	l.pod("absent-a", cleanNode)
 	l.pod("absent-b", `{}`)
-	l.pod("absent-c", `{}`) // its Node is gone
+	l.pod("absent-c", `{}`)    // its Node is gone
+	l.node("absent-d", "True") // it gets no cleanup pod
+	nodes := []string{"node/absent-a", "node/absent-b", "node/absent-d"}
+	l.do("", append(append([]string{"annotate"}, nodes...), kube.BootIDKey+"=b")...)
 	if err := l.run(await.Limit, time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
-	for _, node := range []string{"absent-b", "absent-c"} {
+	for _, node := range []string{"absent-b", "absent-c", "absent-d"} {
 		if !strings.Contains(l.log.String(), "not ready and was skipped") || !strings.Contains(l.log.String(), "node="+node) {
 			t.Errorf("does not name %s:\n%s", node, l.log.String())
 		}
+	}
+	const annotations = `-o=jsonpath={range .items[*]}{.metadata.annotations.sallyport\.dev/boot-id},{end}`
+	if got := l.do("", append([]string{"get", annotations}, nodes...)...); got != ",b,b," {
+		t.Errorf("only the clean node should lose its annotation: %s", got)
 	}
 }
 

@@ -121,6 +121,8 @@ var (
 	descDropped        = desc("dropped_packets_total", "Packets dropped on this host, by reason.", "reason")
 	descExclusiveDrops = desc("exclusive_dropped_packets_total",
 		"Packets dropped on this node by an exclusive route, by the sending pod's namespace. Limited to the namespaces with the most pods on the node.", "namespace")
+	descAgentless = desc("nodes_without_agent",
+		"Ready, uncordoned nodes that have been waiting for their agent for five minutes, or have lost it for as long.", "state")
 	descProblems = desc("problems", "Current problems, by reason and code. GET /status lists them.", "reason", "code")
 )
 
@@ -190,6 +192,9 @@ func (c statusCollector) Collect(ch chan<- prometheus.Metric) {
 			for reason, n := range v.Transitions {
 				counter(descTransitions, n, vip, reason)
 			}
+		}
+		for state, n := range s.NodesWithoutAgent {
+			gauge(descAgentless, float64(n), state)
 		}
 		collectReplication(s.VIPs, gauge, counter)
 		collectCloud(s.VIPs, gauge, counter)

@@ -58,6 +58,8 @@ type Status struct {
 	RequestRetry *Retry `json:"requestRetry,omitempty"`
 	// FastPath of an agent or a gateway; nil: it is off.
 	FastPath *FastPath `json:"fastPath,omitempty"`
+	// NodesWithoutAgent counts the ready nodes that are "waiting" for their agent, or have "lost" it; nil: not known.
+	NodesWithoutAgent map[string]int `json:"nodesWithoutAgent,omitempty"`
 	// Audit of a gateway; nil: there is none.
 	Audit *Audit `json:"audit,omitempty"`
 	// Namespaces and TopPods are the users of a gateway's VIPs, those with the most connections first.

@@ -21,11 +21,9 @@ Kubernetes lets each pod tolerate the NoExecute taints of a dead node for five m
 with their key and effect. With liveOnly, the pod gets such tolerations that match nothing, and stays off dead nodes. */}}
 {{- define "sallyport.tolerateStartup" -}}
 {{- $all := .tolerations | default list }}
-{{- if include "sallyport.policies" .root }}
-  {{- range list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" }}
-    {{- $all = append $all (dict "key" . "operator" "Exists" "effect" "NoSchedule") }}
-    {{- if $.liveOnly }}{{ $all = append $all (dict "key" . "value" "never" "effect" "NoExecute") }}{{ end }}
-  {{- end }}
+{{- range list "node.kubernetes.io/not-ready" "node.kubernetes.io/unreachable" }}
+  {{- if include "sallyport.policies" $.root }}{{ $all = append $all (dict "key" . "operator" "Exists" "effect" "NoSchedule") }}{{ end }}
+  {{- if $.liveOnly }}{{ $all = append $all (dict "key" . "value" "never" "effect" "NoExecute") }}{{ end }}
 {{- end }}
 {{- with include "sallyport.startupTaint" .root }}
   {{- $all = append $all (dict "key" . "operator" "Exists") }}

@@ -128,6 +128,13 @@ func (r release) whyHooksWait() string {
 	return ""
 }
 
+// hasAgentRole reports whether the agents' ClusterRole exists. Only helm uninstall deletes it.
+func (r release) hasAgentRole() bool {
+	return slices.ContainsFunc(r.ClusterRoles, func(role metav1.PartialObjectMetadata) bool {
+		return role.Labels[componentLabel] == "agent"
+	})
+}
+
 // whyNoPods explains why an installation has no pod, and what to do. searched is the namespace in which no pod was found. It may
 // differ from the release's, r.namespace.
 func (r release) whyNoPods(searched string) string {
@@ -139,8 +146,6 @@ func (r release) whyNoPods(searched string) string {
 	gateways, _ := r.workload("gateway")
 	// removed means that the workloads are certainly gone. r.Complete says that all lists could be read from the API server.
 	removed := r.Complete && agents == nil && gateways == nil && r.cleanupDaemonSet() == nil
-	// helm uninstall would have deleted the agents' ClusterRole too.
-	roleIsLeft := slices.ContainsFunc(r.ClusterRoles, func(role metav1.PartialObjectMetadata) bool { return role.Labels[componentLabel] == "agent" })
 	switch {
 	case searched != r.namespace && !removed:
 		return "according to the CRD, the Helm release is in namespace " + r.namespace + ": leave out --namespace"
@@ -148,7 +153,7 @@ func (r release) whyNoPods(searched string) string {
 		return strings.Join(causes, "\n")
 	case !removed:
 		return "if helm list -A has the release, kubectl -n " + r.namespace + " events shows what rejects its pods, such as Pod Security; or give --namespace and --selector"
-	case roleIsLeft:
+	case r.hasAgentRole():
 		return "namespace " + r.namespace + " or its workloads were deleted without helm uninstall, so the nodes may still drop the routes' traffic, and block pods: " +
 			"install again in that namespace, with the same release name and values. After that, helm uninstall removes everything"
 	case searched == r.namespace:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -49,7 +50,7 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 		return nil, err
 	}
 	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return !ownedByChartWorkload(&p) })
-	if len(pods) == 0 {
+	if !slices.ContainsFunc(pods, mayRun) {
 		return nil, fmt.Errorf("no gateway or agent runs %s (labels %s)\n%s", where, c.Selector, c.adviceWithoutPods(ctx, cluster, namespace))
 	}
 	var namespaces []string
@@ -66,15 +67,22 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 // adviceWithoutPods explains why the namespace has no gateway or agent, and what to do.
 func (c Config) adviceWithoutPods(ctx context.Context, cluster Installation, namespace string) string {
 	crdNamespace, _ := cluster.ReleaseNamespace(ctx) // it is recorded in the CRD, which outlives its release
-	if namespace != "" && namespace != crdNamespace {
-		if r := c.release(ctx, cluster, namespace, nil); len(r.causes()) > 0 { // a second release, which does not own the CRD
-			return r.explainNoPods(namespace)
+	if namespace != crdNamespace || crdNamespace == "" {
+		r := c.release(ctx, cluster, namespace, nil)
+		switch {
+		case namespace != "" && len(r.causes()) > 0: // a second release, which does not own the CRD
+			return r.withNodes(r.whyNoPods(namespace), false)
+		case crdNamespace == "":
+			return r.withNodes("is Sallyport installed there? Check with helm list -A, or give --namespace and --selector", namespace == "")
 		}
 	}
-	if crdNamespace == "" {
-		return "is Sallyport installed there? Check with helm list -A, or give --namespace and --selector"
-	}
-	return c.release(ctx, cluster, crdNamespace, nil).explainNoPods(namespace)
+	r := c.release(ctx, cluster, crdNamespace, nil)
+	return r.withNodes(r.whyNoPods(namespace), namespace == crdNamespace)
+}
+
+// mayRun is false for a pod whose deletion is overdue. Such a pod stays for as long as its node is down, even after an uninstall.
+func mayRun(p corev1.Pod) bool {
+	return p.DeletionTimestamp == nil || time.Now().Before(p.DeletionTimestamp.Time)
 }
 
 // ownedByChartWorkload reports whether the pod belongs to a StatefulSet or DaemonSet that is named as the chart names it.

@@ -39,7 +39,7 @@ func (c Config) release(ctx context.Context, api Installation, namespace string,
 
 // findings returns all findings about the release. The caller must have fetched the gateways' status into r.members.
 func (r release) findings() []cluster.Problem {
-	return slices.Concat(r.noGateway(), r.causes(), r.failedMount(), r.noAgent(), r.waitingNodes())
+	return slices.Concat(r.noGateway(), r.causes(), r.failedMount(), r.noAgent(), r.nodeFindings())
 }
 
 // causes returns the findings that can explain missing or outdated pods.

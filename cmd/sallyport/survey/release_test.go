@@ -1,6 +1,7 @@
 package survey
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -40,6 +41,9 @@ func TestFindingsOfARelease(t *testing.T) {
 		r.members = append(r.members, Member{Program: "gateway", Pod: "gw-1", revision: "new", created: time.Now().Add(-age)})
 	}
 	waiting := corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "n3"}, Status: corev1.NodeStatus{NodeInfo: corev1.NodeSystemInfo{BootID: "b"}}}
+	waiting.Status.Conditions = []corev1.NodeCondition{{Type: corev1.NodeReady, Status: corev1.ConditionTrue}}
+	waiting.Spec.Taints = []corev1.Taint{{Key: corev1.TaintNodeNotReady, Effect: corev1.TaintEffectNoSchedule}}
+	abandoned := []corev1.Node{{ObjectMeta: metav1.ObjectMeta{Name: "n4", Annotations: map[string]string{kube.BootIDKey: "b"}}}}
 	for _, c := range []struct {
 		name   string
 		change func(r *release)
@@ -81,10 +85,17 @@ func TestFindingsOfARelease(t *testing.T) {
 			r.members[1] = memberOfPod(&corev1.Pod{Status: corev1.PodStatus{Phase: corev1.PodPending}})
 		}, "waits for a volume (no secret)"},
 		{"a node that waits for its agent", func(r *release) {
-			r.Waiting = []corev1.Node{waiting}
+			r.Nodes = []corev1.Node{waiting}
 			r.members[1] = Member{Program: "agent", Node: "n3", Pod: "agent-x", Problem: "no image"}
 		}, "node n3 gets no new pods until its agent has rules (pod agent-x: no image)"},
-		{"a waiting node without an agent", func(r *release) { r.Waiting = []corev1.Node{waiting} }, "kubectl annotate --overwrite node n3 sallyport.dev/boot-id=b"},
+		{"a waiting node without an agent", func(r *release) { r.Nodes = []corev1.Node{waiting} }, "kubectl annotate --overwrite node n3 sallyport.dev/boot-id=b"},
+		{"a node whose agent pod is replaced", func(r *release) {
+			r.Nodes = abandoned
+			r.members[1].Node = "n1"
+			r.DaemonSets[0] = daemonSet("agent", 2)
+		}, "on node n4, where new pods may not start: if that lasts"},
+		{"a node whose agent pod is not scheduled", func(r *release) { r.Nodes = abandoned }, "may not start: if that lasts"},
+		{"unread nodes", func(r *release) { r.NodesErr = errors.New("list Nodes: timeout") }, "error Sallyport: list Nodes: timeout"},
 		{"a webhook that is down", func(r *release) {
 			r.DaemonSets[0] = daemonSet("agent", 3)
 			reject(r, "agent", 1, `Internal error occurred: failed calling webhook "a.example.com"`)

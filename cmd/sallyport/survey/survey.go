@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/sallyport/sallyport/api/v1alpha1"
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/status"
 )
 
@@ -70,20 +71,12 @@ type Member struct {
 
 // FetchOverview surveys the cluster. It fails only if it can learn nothing at all. If a single pod does not answer, its Member
 // says so.
-func FetchOverview(ctx context.Context, c Config, cluster Cluster, forwarder Forwarder) (Overview, error) {
-	members, err := c.members(ctx, cluster)
+func FetchOverview(ctx context.Context, c Config, api Cluster, forwarder Forwarder) (Overview, error) {
+	members, err := c.members(ctx, api)
 	if err != nil {
 		return Overview{}, err
 	}
-	routes, err := cluster.EgressRoutes(ctx)
-	switch {
-	case apierrors.IsForbidden(err):
-		return Overview{}, fmt.Errorf("%w: you need RBAC permission to list egressroutes of sallyport.dev", err)
-	case apierrors.IsNotFound(err):
-		return Overview{}, fmt.Errorf("%w: the cluster has no CRD of sallyport.dev: upgrade the Helm release", err)
-	case err != nil:
-		return Overview{}, err
-	}
+	routes, unread := readRoutes(ctx, api)
 	c.askAll(ctx, members, forwarder)
 	// Fail if port forwarding was forbidden and no member has answered.
 	if refused := slices.IndexFunc(members, func(m Member) bool { return apierrors.IsForbidden(m.err) }); refused >= 0 &&
@@ -91,15 +84,31 @@ func FetchOverview(ctx context.Context, c Config, cluster Cluster, forwarder For
 		m := members[refused]
 		return Overview{}, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in namespace %s", m.err, m.Namespace)
 	}
-	helmRelease := c.release(ctx, cluster, members[0].Namespace, members)
-	o := overview(members, routes, slices.Concat(helmRelease.routesWithoutAgent(), c.proxyProblems(ctx, cluster, members[0].Namespace, forwarder))...)
+	helmRelease := c.release(ctx, api, members[0].Namespace, members)
+	ofProxies := c.proxyProblems(ctx, api, members[0].Namespace, forwarder)
+	o := overview(members, routes, slices.Concat(unread, helmRelease.routesWithoutAgent(), ofProxies)...)
 	o.addRelease(helmRelease)
 	return o, nil
 }
 
+// readRoutes returns the EgressRoutes, or the problem that they cannot be read.
+func readRoutes(ctx context.Context, api Cluster) ([]v1alpha1.EgressRoute, []cluster.Problem) {
+	routes, err := api.EgressRoutes(ctx)
+	fix := cluster.KindUnread.Fix
+	switch {
+	case err == nil:
+		return routes, nil
+	case apierrors.IsForbidden(err):
+		fix = "you need RBAC permission to list egressroutes of sallyport.dev"
+	case apierrors.IsNotFound(err):
+		fix = "the cluster has no CRD of sallyport.dev: upgrade the Helm release"
+	}
+	return nil, []cluster.Problem{cluster.KindUnread.On(WholeInstallation, err.Error()).WithFix(fix)}
+}
+
 // members returns the installation's gateways and agents, sorted.
-func (c Config) members(ctx context.Context, cluster Installation) ([]Member, error) {
-	pods, err := c.pods(ctx, cluster)
+func (c Config) members(ctx context.Context, api Installation) ([]Member, error) {
+	pods, err := c.pods(ctx, api)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -25,8 +26,9 @@ func (u *Uninstall) unbindPolicies(ctx context.Context) error {
 }
 
 // freeNodes lets pods be scheduled to the nodes whose agent never became ready. It removes the taint cfg.StartupTaint from all
-// nodes. With cfg.ReleaseNodes, it also removes the annotation kube.BootIDKey.
-func (u *Uninstall) freeNodes(ctx context.Context) error {
+// nodes. With cfg.ReleaseNodes, it also removes the annotation kube.BootIDKey from the clean nodes. The others keep it, so that
+// `kubectl sallyport status` finds them later.
+func (u *Uninstall) freeNodes(ctx context.Context, p *progress) error {
 	if u.cfg.StartupTaint == "" && !u.cfg.ReleaseNodes {
 		return nil
 	}
@@ -38,24 +40,43 @@ func (u *Uninstall) freeNodes(ctx context.Context) error {
 	for i := range nodes.Items {
 		n := &nodes.Items[i]
 		errs = append(errs, kube.Untaint(ctx, u.core, n.Name, n.Spec.Taints, u.cfg.StartupTaint, u.log))
-		if u.cfg.ReleaseNodes {
-			errs = append(errs, u.releaseNode(ctx, n))
+		if !u.cfg.ReleaseNodes {
+			continue
 		}
+		dirty := kube.HadAgent(n) && !p.clean[n.Name]
+		if dirty && !slices.Contains(p.absent, n.Name) {
+			p.excluded = append(p.excluded, n.Name)
+		}
+		errs = append(errs, u.releaseNode(ctx, n, dirty))
 	}
 	return errors.Join(errs...)
 }
 
-// releaseNode removes the annotation kube.BootIDKey. That change also makes Kubernetes try again to remove the not-ready taint.
-// Without a change of the Node, its next try can take five minutes.
-func (u *Uninstall) releaseNode(ctx context.Context, n *corev1.Node) error {
-	if _, annotated := n.Annotations[kube.BootIDKey]; !annotated {
-		if !kube.WaitsForAgent(n) {
-			return nil
-		}
-		// The node is still tainted, but has no annotation to remove. Set one first, only so that the Node changes.
+// releaseNode frees a waiting node. Unless the node is dirty, it also removes the annotation kube.BootIDKey.
+func (u *Uninstall) releaseNode(ctx context.Context, n *corev1.Node, dirty bool) error {
+	waits := kube.WaitsForAgent(n)
+	if waits {
+		// A change of the Node makes Kubernetes try again to remove the taint. Without one, its next try can take five minutes.
 		if err := kube.AnnotateBootID(ctx, u.core, n.Name, &n.Status.NodeInfo.BootID); err != nil {
 			return err
 		}
 	}
-	return kube.AnnotateBootID(ctx, u.core, n.Name, nil) // nil removes it
+	if !dirty && (waits || kube.HadAgent(n)) {
+		return kube.AnnotateBootID(ctx, u.core, n.Name, nil) // nil removes it
+	}
+	return nil
+}
+
+// logDirtyNodes names the nodes that were not cleaned. Helm prints the Job's log.
+func (u *Uninstall) logDirtyNodes(p progress) {
+	advice := "clean it later, see Uninstall in docs/operations.md"
+	if u.cfg.ReleaseNodes {
+		advice = "kubectl sallyport status prints the command that cleans it"
+	}
+	for _, node := range p.absent {
+		u.log.Warn("node is not ready and was skipped", "node", node, "fix", advice)
+	}
+	for _, node := range p.excluded {
+		u.log.Warn("node has had an agent, but uninstall.nodeSelector or uninstall.affinity excludes it", "node", node, "fix", advice)
+	}
 }

@@ -20,6 +20,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/client-go/rest"
+
+	"github.com/sallyport/sallyport/host/source/kube"
 )
 
 // Config says what is uninstalled.
@@ -35,8 +37,8 @@ type Config struct {
 	OutsideBinding string
 	// StartupTaint is the key of a taint to remove from all nodes; "": none.
 	StartupTaint string
-	// ReleaseNodes removes the annotation kube.BootIDKey, by which an agent signals that its rules are in place, from all
-	// nodes. It also frees the nodes that are still tainted because they wait for that signal.
+	// ReleaseNodes removes the annotation kube.BootIDKey, by which an agent signals that its rules are in place, from the
+	// clean nodes. It also frees the nodes that are still tainted because they wait for that signal.
 	ReleaseNodes bool
 	// Timeout is how long the nodes may take to become clean.
 	Timeout time.Duration
@@ -96,7 +98,7 @@ func (u *Uninstall) Run(ctx context.Context) error {
 		done, err := u.step(ctx, &state, time.Since(begin) >= u.cfg.AbsentAfter)
 		// markRoutes sets the routes' status to Uninstalled. It runs only after the gateways are deleted, or they would overwrite it.
 		if done {
-			err = errors.Join(u.markRoutes(ctx), u.clearServiceStatus(ctx), u.freeNodes(ctx))
+			err = errors.Join(u.markRoutes(ctx), u.clearServiceStatus(ctx), u.freeNodes(ctx, &state))
 			done = err == nil
 		} else if state.clean != nil {
 			// step has deleted the gateways. Do not wait with the routes' status, because some node's cleanup may never finish.
@@ -109,9 +111,7 @@ func (u *Uninstall) Run(ctx context.Context) error {
 		}
 		logged = maps.Clone(state.clean)
 		if done {
-			for _, node := range state.absent {
-				u.log.Warn("node is not ready and was skipped: clean it later, see Uninstall in docs/operations.md", "node", node)
-			}
+			u.logDirtyNodes(state)
 			u.log.Info("uninstalled", "clean", len(state.clean), "absent", len(state.absent))
 			return nil
 		}
@@ -196,9 +196,7 @@ func (u *Uninstall) dropAbsent(ctx context.Context, p *progress) error {
 		case apierrors.IsNotFound(err):
 		case err != nil:
 			return fmt.Errorf("read node %s: %w", node, err)
-		case slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-			return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
-		}):
+		case kube.IsReady(&n):
 			continue
 		}
 		delete(p.waiting, node)
@@ -212,6 +210,8 @@ type progress struct {
 	clean   map[string]bool   // nil until the gateways and agents are deleted
 	waiting map[string]string // node → why
 	absent  []string          // the nodes that are skipped, because they are deleted or not ready
+	// excluded are the nodes that have had an agent, and get no cleanup pod.
+	excluded []string
 }
 
 func (p *progress) count(pods []corev1.Pod) {

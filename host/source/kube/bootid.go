@@ -22,13 +22,27 @@ const BootIDKey = "sallyport.dev/boot-id"
 // WaitsForAgent reports whether a node is ready, but keeps its not-ready or unreachable taint because BootIDKey does not have its
 // boot ID.
 func WaitsForAgent(n *corev1.Node) bool {
-	ready := slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+	return IsReady(n) && HeldTaint(n) != "" && n.Annotations[BootIDKey] != n.Status.NodeInfo.BootID
+}
+
+// HadAgent reports whether an agent has installed its rules on a node, and nobody has cleaned the node since.
+func HadAgent(n *corev1.Node) bool { return n.Annotations[BootIDKey] != "" }
+
+// IsReady reports whether a node's condition Ready is true.
+func IsReady(n *corev1.Node) bool {
+	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
 		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
 	})
-	tainted := slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool {
-		return t.Effect == corev1.TaintEffectNoSchedule && (t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable)
-	})
-	return ready && tainted && n.Annotations[BootIDKey] != n.Status.NodeInfo.BootID
+}
+
+// HeldTaint returns the key of a node's taint that the admission policy can keep, or "".
+func HeldTaint(n *corev1.Node) string {
+	for _, t := range n.Spec.Taints {
+		if t.Effect == corev1.TaintEffectNoSchedule && (t.Key == corev1.TaintNodeNotReady || t.Key == corev1.TaintNodeUnreachable) {
+			return t.Key
+		}
+	}
+	return ""
 }
 
 // AnnotateBootID sets the annotation BootIDKey of a node. A nil ID removes it.
@@ -41,11 +55,4 @@ func AnnotateBootID(ctx context.Context, core rest.Interface, node string, id *s
 		return fmt.Errorf("write the annotation %s of node %s: %w", BootIDKey, node, err)
 	}
 	return nil
-}
-
-// waitingNodes returns the nodes for which WaitsForAgent is true, or none if this account may not list nodes.
-func (c *Client) waitingNodes(ctx context.Context) []corev1.Node {
-	var nodes corev1.NodeList
-	_ = get(c.core, "nodes", "").Param("resourceVersion", "0").Do(ctx).Into(&nodes) // "0": from the API server's cache
-	return slices.DeleteFunc(nodes.Items, func(n corev1.Node) bool { return !WaitsForAgent(&n) })
 }

@@ -26,6 +26,8 @@ type resource struct {
 	example   runtime.Object
 	// onForbidden, if set, is called when this account may not list the resource. It is for optional resources.
 	onForbidden func()
+	// paged, if set, is the store's Transformer. The list is then read page by page, each converted at once, to save memory.
+	paged cache.TransformFunc
 }
 
 // follow lists and watches the resource, and keeps the store in sync with it until the context ends. It records failures in
@@ -34,9 +36,11 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, errs *w
 	inner := cache.NewFilteredListWatchFromClient(r.client, r.plural, r.namespace, func(o *metav1.ListOptions) {
 		o.FieldSelector, o.LabelSelector = r.fields, r.labels
 	})
-	// The store of all pods of the cluster gets its list page by page, each converted at once, to save memory.
 	if pods, all := store.(*allPods); all {
-		inner.ListWithContextFunc = inPages(inner.ListWithContextFunc, pods.Transformer())
+		r.paged = pods.Transformer()
+	}
+	if r.paged != nil {
+		inner.ListWithContextFunc = inPages(inner.ListWithContextFunc, r.paged)
 	}
 	key := r.plural + " " + r.namespace + " " + r.labels // identifies this watch in errs
 	outer := &cache.ListWatch{

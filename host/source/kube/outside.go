@@ -58,20 +58,26 @@ func (c *Client) Pods(ctx context.Context, namespace, labels string) ([]corev1.P
 // ReleaseNamespace returns the namespace of the Helm release that owns the CRD. It returns "" if the CRD names no
 // release, does not exist, or may not be read by this account.
 func (c *Client) ReleaseNamespace(ctx context.Context) (string, error) {
+	recorded, err := c.crdAnnotations(ctx)
+	return recorded["meta.helm.sh/release-namespace"], err
+}
+
+// crdAnnotations returns none if the CRD does not exist, or if this account may not read it.
+func (c *Client) crdAnnotations(ctx context.Context) (map[string]string, error) {
 	crd := v1alpha1.Plural + "." + v1alpha1.Group
 	text, err := c.core.Get().AbsPath("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd).
 		SetHeader("Accept", "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1").Do(ctx).Raw()
 	if apierrors.IsForbidden(err) || apierrors.IsNotFound(err) {
-		return "", nil
+		return nil, nil
 	}
 	var read metav1.PartialObjectMetadata
 	if err == nil {
 		err = json.Unmarshal(text, &read)
 	}
 	if err != nil {
-		return "", fmt.Errorf("read the CRD %s: %w", crd, err)
+		return nil, fmt.Errorf("read the CRD %s: %w", crd, err)
 	}
-	return read.Annotations["meta.helm.sh/release-namespace"], nil
+	return read.Annotations, nil
 }
 
 // Pod returns the named pod, or nil if there is none.

@@ -4,11 +4,17 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
+	"k8s.io/utils/ptr"
+
+	"github.com/sallyport/sallyport/api/v1alpha1"
 )
 
 // Release has the Kubernetes objects of a Helm release that show which pods it should have, and why some are missing.
@@ -21,10 +27,20 @@ type Release struct {
 	Revisions []metav1.PartialObjectMetadata
 	// ClusterRoles are those of the release. They outlive its namespace, and so show that it was deleted without helm uninstall.
 	ClusterRoles []metav1.PartialObjectMetadata
-	// Waiting are the nodes that stay tainted until their agent has rules. A failure to list them does not affect Complete.
-	Waiting []corev1.Node
 	// Complete is false if a list could not be read, usually for lack of RBAC permissions.
 	Complete bool
+
+	// A failure to read the following fields does not affect Complete.
+
+	// Nodes is empty if this account may not list them. NodesErr is any other failure to list them.
+	Nodes    []corev1.Node
+	NodesErr error
+	// NoFailClosedRoute is true only if the routes could be read, or their CRD is gone.
+	NoFailClosedRoute bool
+	// SkippedPolicy is the name of the admission policy for new nodes, if the API server was seen not to enforce it.
+	SkippedPolicy string
+	// Cleanup has the arguments with which `kubectl debug` cleans a node. The chart records them on the CRD, which outlives it.
+	Cleanup string
 }
 
 const (
@@ -45,7 +61,21 @@ func (c *Client) Release(ctx context.Context, namespace, labels string) (r Relea
 		listItems(ctx, labelled("/apis/rbac.authorization.k8s.io/v1/clusterroles"), onlyMetadata, &r.ClusterRoles),
 	)
 	r.Complete = err == nil
-	r.Waiting = c.waitingNodes(ctx)
+
+	var nodes corev1.NodeList
+	err = get(c.core, "nodes", "").Param("resourceVersion", "0").Do(ctx).Into(&nodes) // "0": from the API server's cache
+	if err != nil && !apierrors.IsForbidden(err) {
+		r.NodesErr = fmt.Errorf("list Nodes: %w", err)
+	}
+	r.Nodes = nodes.Items
+	routes, err := c.EgressRoutes(ctx)
+	if slices.ContainsFunc(routes, func(r v1alpha1.EgressRoute) bool { return ptr.Deref(r.Spec.FailClosed, true) }) {
+		r.SkippedPolicy = c.skippedNodePolicy(ctx, labels, r.Nodes)
+	} else {
+		r.NoFailClosedRoute = err == nil || apierrors.IsNotFound(err)
+	}
+	recorded, _ := c.crdAnnotations(ctx)
+	r.Cleanup = recorded["sallyport.dev/cleanup"]
 	return r
 }
 

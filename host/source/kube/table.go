@@ -51,7 +51,7 @@ func newTable[T any](kind string, changed func(), convert func(obj any) (T, fiel
 // objects in memory.
 func (t *table[T]) Transformer() cache.TransformFunc {
 	return func(obj any) (any, error) {
-		if r, ok := obj.(row[T]); ok {
+		if r, ok := unwrap(obj).(row[T]); ok {
 			return r, nil
 		}
 		key, err := cache.ObjectToName(obj)

@@ -28,7 +28,10 @@ var (
 	}
 	ofNode = trims{
 		1: ofMetadata.apply,
-		3: trims{1: nil, 2: nil, 4: nil, 8: nil}.apply, // status: capacity, allocatable, conditions, images
+		3: trims{
+			1: nil, 2: nil, 8: nil, // status: capacity, allocatable, images
+			4: trims{3: nil, 4: nil, 5: nil, 6: nil}.apply, // conditions: all but type and status
+		}.apply,
 	}
 )
 
