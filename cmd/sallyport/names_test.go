@@ -24,7 +24,7 @@ var others = map[string][]string{
 		--mask --restore-mark --save-mark --match-set --no-hooks --now --permanent --profile --proxy --reload --reuse-values --service-node-port-range
 		--kube-version --tag --take-ownership --type --all --zone --keep --restart
 		--detach --install --internal --ip --ip-range --dns --network --publish --rm --subnet --version --volume
-		--prefix --previous --tail`),
+		--attach --prefix --previous --tail`),
 	"value": {"cluster.local"}, // a domain name
 	"field": {"spec.podCIDRs"},
 }
@@ -231,7 +231,7 @@ func TestPagesNameOnlyFieldsThatThereAre(t *testing.T) {
 	if routes < 3 {
 		t.Errorf("only %d EgressRoutes found", routes)
 	}
-	for name, file := range named(all, `(?:^|[^.\w])sallyport\.dev/([\w-]+)`) {
+	for name, file := range named(all, `(?:^|[^.\w])sallyport\.dev/([\w-]*\w)`) {
 		if name != "v1alpha1" && !slices.Contains([]string{v1alpha1.RoutesAnnotation, v1alpha1.LoadBalancerClass, kube.BootIDKey, "sallyport.dev/allow-deletion"}, "sallyport.dev/"+name) {
 			t.Errorf("%s: there is no annotation or class sallyport.dev/%s", file, name)
 		}
