@@ -75,3 +75,17 @@ func TestAGroupsPodsDoNotDependOnTheOtherGroups(t *testing.T) {
 		}
 	}
 }
+
+// A node that has just died still looks ready, so the scheduler may give it the uninstall's pod.
+func TestTheUninstallJobLeavesADeadNode(t *testing.T) {
+	for _, policies := range []string{"true", "false"} {
+		job := fmt.Sprint(find(t, render(t, "--set", "admissionPolicies="+policies), "Job", "egress-sallyport-uninstall").Object)
+		for _, want := range []string{
+			"backoffLimit:2", "terminationGracePeriodSeconds:0", "effect:NoExecute key:node.kubernetes.io/unreachable value:never",
+		} {
+			if !strings.Contains(job, want) {
+				t.Errorf("with admissionPolicies=%s, the Job lacks %s", policies, want)
+			}
+		}
+	}
+}

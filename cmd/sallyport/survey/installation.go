@@ -31,10 +31,7 @@ const componentLabel = "app.kubernetes.io/component"
 func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, error) {
 	namespace := c.Namespace
 	if namespace == "" {
-		var err error
-		if namespace, err = cluster.ReleaseNamespace(ctx); err != nil {
-			return nil, err
-		}
+		namespace, _ = cluster.ReleaseNamespace(ctx) // without it, all namespaces are searched
 	}
 	where := "in any namespace"
 	if namespace != "" {
