@@ -107,6 +107,7 @@ metadata: {name: installer}
 rules:
 - {apiGroups: [""], resources: [pods, namespaces, nodes], verbs: [list, watch]}
 - {apiGroups: [sallyport.dev], resources: [egressroutes, egressroutes/status], verbs: [list, watch, patch]}
+- {apiGroups: [sallyport.dev], resources: ["*"], verbs: [get, list]} # for the parameters of the policy for new nodes
 - {apiGroups: [events.k8s.io], resources: [events], verbs: [create]}
 - {apiGroups: [networking.k8s.io], resources: [servicecidrs], verbs: [list]}
 - {apiGroups: [""], resources: [services], verbs: [list, watch]}

@@ -16,6 +16,7 @@ metadata: {name: installer}
 rules:
 - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles, clusterrolebindings], verbs: ["*"]}
 - {apiGroups: [admissionregistration.k8s.io], resources: [validatingadmissionpolicies, validatingadmissionpolicybindings], verbs: ["*"]}
+- {apiGroups: [sallyport.dev], resources: ["*"], verbs: [get, list]} # for the parameters of the policy for new nodes
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
