@@ -61,7 +61,7 @@ var (
 	NodePolicySkipped = declare(ProblemKind{
 		Code: "node-policy-skipped", Reason: Misconfigured, Check: "installation",
 		Meaning: "the API server does not enforce the admission policy for new nodes",
-		Fix:     "wait a minute after an install, then repeat the helm command to restore its bindings, and then restart the API server",
+		Fix:     "if that lasts a minute, repeat the helm command to restore the bindings, and then restart the API server",
 	})
 	KindUnread = declare(ProblemKind{
 		Code: "kind-unread", Reason: Unreadable, Check: "installation", CausesOthers: true, OwnCause: true,

@@ -62,7 +62,8 @@ is 1 if any other node is not clean in time.`,
 	f.StringSliceVar(&cfg.PolicyBindings, "policy-binding", nil, "admission policy bindings to delete first")
 	f.StringVar(&cfg.OutsideBinding, "outside-binding", "", "ClusterRoleBinding of the outside gateways, to delete first")
 	f.StringVar(&cfg.StartupTaint, "startup-taint", "", "key of a taint to remove from all nodes")
-	f.BoolVar(&cfg.ReleaseNodes, "release-nodes", false, "free the nodes that wait for their agent, and remove the agents' annotation from the clean nodes")
+	f.BoolVar(&cfg.ReleaseNodes, "release-nodes", false,
+		"free the nodes that wait for their agent, and remove the agents' annotation from the clean nodes")
 	f.DurationVar(&cfg.Timeout, "timeout", 4*time.Minute, "timeout for cleaning all nodes")
 	f.DurationVar(&cfg.AbsentAfter, "absent-after", 45*time.Second, "how long to wait for a node that is not ready")
 	f.StringVar(&kubeconfig, "kubeconfig", "", "kubeconfig file; default: the pod's service account")

@@ -89,7 +89,8 @@ func TestNodesWithoutAnAgentAreReported(t *testing.T) {
 	s.statusSays(t, false, skipped)
 	s.do(t, "", "annotate", "node", "new", "sallyport.dev/probe=") // only a dry run is a probe
 	s.do(t, "", "annotate", "node", "new", "sallyport.dev/probe-")
-	s.do(t, "", "patch", "validatingadmissionpolicy", "sallyport-new-nodes", "--type=merge", "-p", `{"spec":{"paramKind":{"kind":"Lost"}}}`)
+	s.do(t, "", "patch", "validatingadmissionpolicy", "sallyport-new-nodes", "--type=merge", "-p",
+		`{"spec":{"paramKind":{"kind":"Lost"}}}`)
 	s.statusSays(t, true, skipped)
 
 	s.do(t, "", "create", "clusterrole", "look", "--verb=get,list", "--resource=pods,nodes,validatingadmissionpolicies")

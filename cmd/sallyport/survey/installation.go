@@ -70,7 +70,8 @@ func (c Config) adviceWithoutPods(ctx context.Context, cluster Installation, nam
 		case namespace != "" && len(r.causes()) > 0: // a second release, which does not own the CRD
 			return r.withNodes(r.whyNoPods(namespace), false)
 		case crdNamespace == "":
-			return r.withNodes("is Sallyport installed there? Check with helm list -A, or give --namespace and --selector", namespace == "")
+			const advice = "is Sallyport installed there? Check with helm list -A, or give --namespace and --selector"
+			return r.withNodes(advice, namespace == "")
 		}
 	}
 	r := c.release(ctx, cluster, crdNamespace, nil)

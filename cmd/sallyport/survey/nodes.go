@@ -28,8 +28,9 @@ func (r release) nodeFindings() []cluster.Problem {
 		found = append(found, cluster.KindUnread.Advise(WholeInstallation, r.NodesErr.Error()))
 	}
 	if r.SkippedPolicy != "" {
-		found = append(found, cluster.NodePolicySkipped.Advise(WholeInstallation, "the API server does not enforce the admission policy "+
-			r.SkippedPolicy+", so a new node's selected pods can start before its agent, and use the node's IP"))
+		found = append(found, cluster.NodePolicySkipped.Advise(WholeInstallation,
+			"the API server does not enforce the admission policy "+r.SkippedPolicy+
+				", so a new node's selected pods can start before its agent, and use the node's IP"))
 	}
 	return found
 }
@@ -92,7 +93,8 @@ func (r release) abandonedNodes() []cluster.Problem {
 		fix = "let agent.nodeSelector, agent.affinity and agent.tolerations allow each node, or clean it once it has no gateway"
 	}
 	return []cluster.Problem{found.WithFix(fmt.Sprintf(
-		"%s: kubectl -n kube-system debug node/%[2]s --attach --profile=sysadmin %s; if that succeeds, run: kubectl annotate node %[2]s %[4]s-",
+		"%s: kubectl -n kube-system debug node/%[2]s --attach --profile=sysadmin %s; "+
+			"if that succeeds, run: kubectl annotate node %[2]s %[4]s-",
 		fix, names[0], cmp.Or(r.Cleanup, usualCleanup), kube.BootIDKey))}
 }
 

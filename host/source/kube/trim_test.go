@@ -58,7 +58,8 @@ func TestTrimmingRemovesOnlyWhatIsNotRead(t *testing.T) {
 	if node.ManagedFields != nil || node.Status.Images != nil {
 		t.Error("a Node is not trimmed")
 	}
-	sameWhenTrimmed(t, func() *corev1.Node { return &corev1.Node{} }, func(n *corev1.Node) (corev1.NodeConditionType, corev1.ConditionStatus) {
+	emptyNode := func() *corev1.Node { return &corev1.Node{} }
+	sameWhenTrimmed(t, emptyNode, func(n *corev1.Node) (corev1.NodeConditionType, corev1.ConditionStatus) {
 		return n.Status.Conditions[0].Type, n.Status.Conditions[0].Status // for Agentless
 	})
 	expired := &metav1.Status{Status: metav1.StatusFailure, Message: "too old resource version", Reason: metav1.StatusReasonExpired, Code: 410}
