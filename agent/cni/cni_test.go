@@ -126,6 +126,11 @@ func TestANodeWithoutANetworkIsNotReadyAndStaysGated(t *testing.T) {
 			if got := runtimeLoads(c); got != want {
 				t.Errorf("a runtime loads %s, want %s", got, want)
 			}
+			// CRI-O skips a placeholder.
+			standby, err := readNetwork(c.ConfDir + "/" + standbyFile)
+			if asksStatus := err == nil && standby.CNIVersion == "1.1.0"; asksStatus != (want == "nothing") {
+				t.Errorf("the standby file is %v: %v", standby, err)
+			}
 		}
 	})
 	write(t, network, theirs)
@@ -139,7 +144,7 @@ func TestThePluginIsNotInstalledWhereItCannotWork(t *testing.T) {
 		"sorts before":                func(c Config) { write(t, c.ConfDir+"/0-first.conflist", theirs) },
 		"has none of the plugins":     func(c Config) { os.Remove(c.BinDir + "/bridge") },
 		"no network configuration is": func(c Config) { os.RemoveAll(c.ConfDir) },
-		"05-broken.conf":              func(c Config) { write(t, c.ConfDir+"/05-broken.conf", "{") },
+		"10-cluster.conflist: error":  func(c Config) { write(t, c.ConfDir+"/10-cluster.conflist", "{") },
 	} {
 		c := host(t)
 		spoil(c)

@@ -16,6 +16,8 @@ import (
 const (
 	// File is the name of our configuration.
 	File = "00-00-sallyport.json"
+	// standbyFile exists only while File is a placeholder: see Gate.writePlaceholder.
+	standbyFile = "00-00-sallyport.standby.json"
 	// Program is the name of the plugin's binary in a release.
 	Program = "sallyport-cni"
 	// Plugin is the type of our plugin, and so the name of its binary on a node. It is not Program, which the last release
@@ -29,6 +31,9 @@ const (
 
 	maxConfSize = 1 << 20 // bytes
 )
+
+// ourNames are those of all configurations that Sallyport may have written.
+var ourNames = append([]string{File, standbyFile}, copyNames...)
 
 // capabilities are all that the CNI's conventions, containerd and CRI-O define. Our plugin asks for all, and gives each of the
 // network's plugins those that it asks for.
@@ -64,7 +69,7 @@ type header struct {
 // fileContent is the JSON object in File.
 type fileContent struct {
 	header
-	// Type is empty in the placeholder: see Gate.install.
+	// Type is empty in the placeholder: see Gate.writePlaceholder.
 	Type         string          `json:"type,omitempty"`
 	Capabilities map[string]bool `json:"capabilities"`
 	PluginConf
@@ -77,18 +82,18 @@ func (c PluginConf) readOwnFile() (content fileContent) {
 	return content
 }
 
-func (f fileContent) write() error {
+func (f fileContent) write(file string) error {
 	f.Capabilities = map[string]bool{}
 	for _, name := range capabilities {
 		f.Capabilities[name] = true
 	}
-	return writeJSON(f.File, f)
+	return writeJSON(file, f)
 }
 
 // ErrNoNetwork means that the CNI has written no configuration.
 var ErrNoNetwork = errors.New("no network configuration")
 
-// Network returns the node's own network, which a runtime would use without our file, and the path of its file. It considers only
+// Network returns the node's own network, which containerd would use without our file, and the path of its file. It considers only
 // the paths that sort after the argument.
 func (c PluginConf) Network(after string) (_ *libcni.NetworkConfigList, file string, _ error) {
 	dir := filepath.Dir(c.File)
@@ -97,17 +102,36 @@ func (c PluginConf) Network(after string) (_ *libcni.NetworkConfigList, file str
 		return nil, "", err
 	}
 	first := slices.IndexFunc(files, func(file string) bool {
-		return file > after && file != c.File && !slices.Contains(copyNames, filepath.Base(file))
+		return file > after && !slices.Contains(ourNames, filepath.Base(file))
 	})
 	if first < 0 {
 		return nil, "", fmt.Errorf("%w is in %s", ErrNoNetwork, dir)
 	}
 	network, err := readNetwork(files[first])
 	if err != nil {
-		return nil, "", fmt.Errorf("read %s: %w", files[first], err)
+		return nil, files[first], fmt.Errorf("read %s: %w", files[first], err)
 	}
 	return network, files[first], nil
 }
+
+// UsableNetwork is Network for CRI-O, which skips a file that is invalid, or that has a plugin which is not installed. If that
+// leaves none, it returns the result of Network.
+func (c PluginConf) UsableNetwork(after string, binDirs []string) (_ *libcni.NetworkConfigList, file string, _ error) {
+	isMissing := func(plugin string) bool { return !isInstalled(plugin, binDirs) }
+	for network, file, err := c.Network(after); file != ""; network, file, err = c.Network(file) {
+		if err == nil && !slices.ContainsFunc(typesOf(network), isMissing) {
+			return network, file, nil
+		}
+	}
+	return c.Network(after)
+}
+
+func isInstalled(plugin string, binDirs []string) bool {
+	return slices.ContainsFunc(binDirs, func(dir string) bool { return exists(filepath.Join(dir, plugin)) })
+}
+
+// CacheDir has libcni's record of each pod's network. In the runtime's own cache, CRI-O would take it for a second attachment.
+func (c PluginConf) CacheDir() string { return filepath.Join(c.RunDir, "cache") }
 
 func readNetwork(file string) (*libcni.NetworkConfigList, error) {
 	text, err := safefile.Read(file, maxConfSize)

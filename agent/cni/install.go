@@ -18,18 +18,14 @@ import (
 const renamedSuffix = ".cilium_bak"
 
 // install brings the plugin's files up to date. It reports whether our configuration was missing, and returns its Carried.
-//
-// Our file must not make a node Ready whose CNI has no configuration. If it were removed meanwhile, pods could start without the
-// plugin once the CNI is back. So it becomes a "placeholder" without a type, which runtimes reject.
 func (g *Gate) install() (missing bool, carried []json.RawMessage, _ error) {
 	g.filesMu.Lock()
 	defer g.filesMu.Unlock()
 	have := g.conf.readOwnFile()
-	network, file, err := g.conf.Network("")
+	network, file, err := g.conf.UsableNetwork("", []string{g.cfg.BinDir})
 	if errors.Is(err, ErrNoNetwork) {
 		if have.File != "" {
-			have.Type = ""
-			return false, nil, have.write()
+			return false, nil, g.writePlaceholder(have)
 		}
 		err = fmt.Errorf("%w: set agent.cni.confDir and agent.cni.binDir to the container runtime's CNI directories, or install a CNI", err)
 	}
@@ -48,13 +44,27 @@ func (g *Gate) install() (missing bool, carried []json.RawMessage, _ error) {
 	if err := errors.Join(g.retireChainedPlugin(), os.MkdirAll(g.conf.File+renamedSuffix, 0o755)); err != nil {
 		return false, nil, err
 	}
-	if err := want.write(); err != nil {
+	if err := want.write(g.conf.File); err != nil {
 		return false, nil, err
 	}
 	if have.Type == "" {
 		g.log.Info("new pods pass Sallyport's CNI plugin", "cni_configuration", g.conf.File, "network", file)
 	}
-	return have.File == "", want.Carried, removeConfigurations(g.cfg.ConfDir, copyNames...)
+	return have.File == "", want.Carried, removeConfigurations(g.cfg.ConfDir, append([]string{standbyFile}, copyNames...)...)
+}
+
+// writePlaceholder keeps our file from making a node Ready whose CNI has no configuration. Without any file, pods could start
+// without the plugin once the CNI is back. So our file loses its type, and containerd then loads no network. CRI-O skips such a
+// file. It takes the standby file, whose version makes it ask the plugin for its STATUS.
+func (g *Gate) writePlaceholder(have fileContent) error {
+	standby := have
+	standby.Type = Plugin
+	standby.Version = "1.1.0"
+	if err := standby.write(filepath.Join(g.cfg.ConfDir, standbyFile)); err != nil {
+		return err
+	}
+	have.Type = ""
+	return have.write(g.conf.File)
 }
 
 // restorePlaceholder makes our file valid again before the agent stops. Pods can then start as soon as the CNI is back.
@@ -63,7 +73,7 @@ func (g *Gate) restorePlaceholder() {
 	defer g.filesMu.Unlock()
 	if have := g.conf.readOwnFile(); have.File != "" && have.Type == "" {
 		have.Type = Plugin
-		g.report(have.write())
+		g.report(have.write(g.conf.File))
 	}
 }
 
@@ -81,7 +91,7 @@ func (g *Gate) checkNetwork(network *libcni.NetworkConfigList, file string) erro
 	}
 	// A runtime that has its plugins elsewhere would not find ours. containerd would start no pod, and CRI-O would skip our file.
 	types := typesOf(network)
-	if !slices.ContainsFunc(types, func(plugin string) bool { return exists(filepath.Join(g.cfg.BinDir, plugin)) }) {
+	if !slices.ContainsFunc(types, func(plugin string) bool { return isInstalled(plugin, []string{g.cfg.BinDir}) }) {
 		return fmt.Errorf("%s has none of the plugins of %s (%s): set agent.cni.binDir to the container runtime's CNI plugin directory",
 			g.cfg.BinDir, file, strings.Join(types, ", "))
 	}
@@ -111,13 +121,14 @@ func (g *Gate) copyPlugin() error {
 
 // Remove uninstalls a gate. The plugin's binary stays, because CRI-O deletes a pod with the plugin that it started with.
 func Remove(confDir, binDir, runDir string) error {
-	err := errors.Join(removeConfigurations(confDir, append([]string{File}, copyNames...)...), removeTemporary(filepath.Join(binDir, Plugin)))
+	err := errors.Join(removeConfigurations(confDir, ourNames...), removeTemporary(filepath.Join(binDir, Plugin)))
 	if err != nil {
 		return fmt.Errorf("remove Sallyport's CNI plugin: %w", err)
 	}
 	for _, name := range []string{markerFile, rulesFile, socketFile, bystandersFile, pluginLock, agentLock} {
 		err = errors.Join(err, remove(filepath.Join(runDir, name)))
 	}
+	err = errors.Join(err, os.RemoveAll(PluginConf{RunDir: runDir}.CacheDir()))
 	_ = os.Remove(runDir) // the directory stays if it is a mount point or not empty
 	return err
 }
@@ -133,8 +144,8 @@ func removeConfigurations(confDir string, names ...string) (err error) {
 
 // CheckAbsent returns an error if a file shows that a gate is installed on this host.
 func CheckAbsent(confDir, runDir string) error {
-	files := []string{filepath.Join(runDir, rulesFile), filepath.Join(confDir, File)}
-	for _, name := range copyNames {
+	files := []string{filepath.Join(runDir, rulesFile)}
+	for _, name := range ourNames {
 		files = append(files, filepath.Join(confDir, name))
 	}
 	for _, file := range files {

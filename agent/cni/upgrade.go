@@ -40,7 +40,7 @@ func (c PluginConf) GiveWayAfterRollback() (rolledBack bool, _ error) {
 	if !exists(filepath.Join(c.RunDir, markerFile)) {
 		return false, nil
 	}
-	return true, errors.Join(removeConfigurations(filepath.Dir(c.File), File), remove(c.settingsFile()))
+	return true, errors.Join(removeConfigurations(filepath.Dir(c.File), File, standbyFile), remove(c.settingsFile()))
 }
 
 // pluginsAddedToCopies returns the plugins that other software has appended to the copy. Istio's installer edits only the file that
@@ -75,7 +75,7 @@ func (c PluginConf) WithCarried(network *libcni.NetworkConfigList, binDirs []str
 		if err != nil || slices.Contains(typesOf(network), plugin.Network.Type) {
 			continue
 		}
-		if slices.ContainsFunc(binDirs, func(dir string) bool { return exists(filepath.Join(dir, plugin.Network.Type)) }) {
+		if isInstalled(plugin.Network.Type, binDirs) {
 			network.Plugins = append(slices.Clip(network.Plugins), plugin)
 		}
 	}

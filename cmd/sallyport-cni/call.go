@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/containernetworking/cni/libcni"
@@ -39,15 +40,37 @@ func newCall(args *skel.CmdArgs) (call, error) {
 	if c.own.RunDir == "" {
 		return c, nil
 	}
-	network, file, err := c.own.Network(os.Getenv(outerEnv))
+	binDirs := filepath.SplitList(args.Path)
+	c.runner = libcni.NewCNIConfigWithCacheDir(binDirs, c.own.CacheDir(), nil)
+	var added []byte // the configuration with which the pod was added
+	if command := os.Getenv("CNI_COMMAND"); command == "DEL" || command == "CHECK" {
+		attachments, _ := c.runner.GetCachedAttachments(args.ContainerID) // the cache only improves a DEL
+		if i := slices.IndexFunc(attachments, func(a *libcni.NetworkAttachment) bool { return a.IfName == args.IfName }); i >= 0 {
+			added = attachments[i].Config
+		} else { // the pod is older than our file or than the boot, so only the runtime's own cache has its result
+			c.runner = libcni.NewCNIConfig(binDirs, nil)
+		}
+	}
+	network, file, err := findNetwork(c.own, binDirs, added)
 	if err != nil {
 		return c, fmt.Errorf("sallyport: find the node's own network: %w", err)
 	}
-	binDirs := filepath.SplitList(args.Path)
 	c.network = c.own.WithCarried(network, binDirs)
-	// The default cache is the runtime's own. So a pod is deleted with its result even if Sallyport came or went in between.
-	c.runner = libcni.NewCNIConfig(binDirs, nil)
 	return c, os.Setenv(outerEnv, file)
+}
+
+// findNetwork returns the network that the calling runtime would use without our file. containerd always takes the first one. CRI-O
+// takes the first usable one, and for an existing pod the one that it was added with.
+func findNetwork(own cni.PluginConf, binDirs []string, added []byte) (_ *libcni.NetworkConfigList, file string, _ error) {
+	after := os.Getenv(outerEnv)
+	if runtime, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", os.Getppid())); string(runtime) != "crio\n" {
+		return own.Network(after)
+	}
+	network, file, err := own.UsableNetwork(after, binDirs)
+	if added != nil {
+		network, err = libcni.NetworkConfFromBytes(added)
+	}
+	return network, file, err
 }
 
 // parseCall reads what the runtime has sent.

@@ -89,9 +89,21 @@ func (n node) uninstall() {
 	}
 }
 
+func (n node) firstNetwork() (*libcni.NetworkConfigList, error) {
+	ours, err := os.ReadFile(filepath.Join(n.dir, cni.File))
+	if err != nil {
+		return libcni.NetworkConfFromFile(n.dir + "/10-pods.conflist")
+	}
+	plugin, err := libcni.NetworkPluginConfFromBytes(ours)
+	if err != nil {
+		return nil, err
+	}
+	return libcni.ConfListFromConf(plugin) //nolint:staticcheck // Runtimes still read files with a single plugin.
+}
+
 // run does what a container runtime does for a command. It returns the result or the error, and the calls of the CNI's plugins.
 func (n node) run(command string) string {
-	network, _, err := cni.PluginConf{File: n.dir + "/none"}.Network("")
+	network, err := n.firstNetwork()
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -153,6 +165,37 @@ func TestAPodIsDeletedWithItsResultAcrossAnInstallAndAnUninstall(t *testing.T) {
 		if got := n.run("DEL"); got != want {
 			t.Errorf("DEL gives\n%s\nand without the plugin\n%s", got, want)
 		}
+	}
+}
+
+// nameProcess gives this process, the plugin's parent, another name until the test ends.
+func nameProcess(t *testing.T, name string) {
+	before, err := os.ReadFile("/proc/self/comm")
+	if err := errors.Join(err, os.WriteFile("/proc/self/comm", []byte(name), 0)); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.WriteFile("/proc/self/comm", before[:len(before)-1], 0) })
+}
+
+func TestThePluginChoosesTheNetworkAsItsRuntimeWould(t *testing.T) {
+	n := newNode(t, "1.0.0")
+	n.install()
+	n.write("05-leftover.conflist", `{"cniVersion": "1.0.0", "name": "old", "plugins": [{"type": "calico"}, {"type": "portmap"}]}`)
+	if got := n.run("ADD"); !strings.Contains(got, "calico") {
+		t.Errorf("for containerd, ADD gives %s", got)
+	}
+	nameProcess(t, "crio")
+	n.write("01-empty.conf", "")
+	if got := n.run("ADD"); !strings.Contains(got, "bridge ADD") {
+		t.Errorf("for CRI-O, ADD gives %s", got)
+	}
+	n.write("02-new.conflist", `{"cniVersion": "1.0.0", "name": "new", "plugins": [{"type": "bridge"}]}`)
+	if got := n.run("DEL"); !strings.Contains(got, "portmap DEL") {
+		t.Errorf("for CRI-O, DEL gives %s", got)
+	}
+	n.run("ADD") // our file still has the old name
+	if attachments, _ := filepath.Glob(n.dir + "/results/*"); len(attachments) != 1 {
+		t.Errorf("the runtime's cache has %v", attachments)
 	}
 }
 
