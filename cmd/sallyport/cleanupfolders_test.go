@@ -74,7 +74,7 @@ func TestCleanupDoesNotLeaveAGateShut(t *testing.T) {
 // Pods on the node's network are refused in most namespaces that enforce a Pod Security Standard.
 func TestNodesAreCleanedFromKubeSystem(t *testing.T) {
 	seen := 0
-	for _, file := range append(manualFiles(t), "cleanupfolders.go", "../../agent/cni/admit.go", "../../charts/sallyport/README.md", "../../charts/sallyport/templates/NOTES.txt") {
+	for _, file := range append(manualFiles(t), "cleanupfolders.go", "../../agent/cni/conf.go", "../../charts/sallyport/README.md", "../../charts/sallyport/templates/NOTES.txt") {
 		for _, command := range regexp.MustCompile("kubectl [^`\n]*debug [^`\n]*").FindAllString(page(t, file), -1) {
 			seen++
 			if !strings.HasPrefix(command, "kubectl -n kube-system debug node/") {

@@ -19,7 +19,7 @@ import (
 // others are names in the pages that are not ours: flags of kubectl, Helm and others, fields
 // of other kinds.
 var others = map[string][]string{
-	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --delete-emptydir-data --dry-run --force-conflicts --from-file --from-literal --help
+	"flag": strings.Fields(`--add-interface --add-port --build-arg --cascade --delete-emptydir-data --server-side --force-conflicts --from-file --from-literal --help
 		--ignore-daemonsets --ignore-not-found --image
 		--mask --restore-mark --save-mark --match-set --no-hooks --now --permanent --profile --proxy --reload --reuse-values --service-node-port-range
 		--kube-version --tag --take-ownership --type --all --zone --keep --restart
