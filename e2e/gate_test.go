@@ -159,7 +159,7 @@ func (w gateWorld) onlyBystandersStartWithoutTheAgent() {
 
 	former := w.addrOf(selected(2))
 	if w.Options.Cilium == "" {
-		w.sends(borrowing(bystander.Name, former), families[0].partner, forgedPort, nil)()
+		w.sends(borrowing(bystander.Name, former), families[0].public, forgedPort, nil)()
 		await.True(w.t, "a neighbour's address is dropped", func() bool { return w.counted("bridge", podports.TableName, steer.ForgedSource) > 0 })
 	}
 	w.must(w.LosePod(selected(2)))

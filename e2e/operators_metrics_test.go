@@ -196,6 +196,7 @@ func (w *watched) told(killed time.Time, successor int) {
 
 // elsewhere are metrics that this world gives no occasion to.
 var elsewhere = map[string]string{
+	"sallyport_nodes_without_agent":       "needs an API server: e2e/kube",
 	"sallyport_problems":                  "a program without problems has none",
 	"sallyport_wrong_source":              "only after a leak",
 	"sallyport_route_failing":             "only while a partner fails",
