@@ -50,6 +50,11 @@ func TestRolesGiveWhatIsUsedAndNothingElse(t *testing.T) {
 			"[patch] [] [nodes]",
 			"[release] [sallyport.dev] [nodes]",
 		},
+		"ClusterRole egress-sallyport-cni": {"[get] [] [pods namespaces]", "[list] [sallyport.dev] [egressroutes]"},
+		"Role egress-sallyport-cni": {
+			"[create] [] [serviceaccounts/token] [egress-sallyport-cni]",
+			"[watch] [apps] [daemonsets] [egress-sallyport-agent]",
+		},
 		"ClusterRole egress-sallyport-uninstaller": {
 			"[delete] [admissionregistration.k8s.io] [validatingadmissionpolicybindings] [egress-sallyport-new-nodes]",
 			"[get] [] [nodes]", "[list patch] [] [nodes]",

@@ -100,7 +100,7 @@ func TestThePodsSayWhatTheProgramsUnderstand(t *testing.T) {
 func TestTheValuesDefaultsAreThePrograms(t *testing.T) {
 	// They differ: the source, who joins whom, and what has no default.
 	chosen := []string{"--source", "--join", "--members", "--gossip-key-file", "--vip", "--cni-conf-dir", "--cni-bin-dir", "--audit-log", "--release-node", "--startup-taint"}
-	chosen = append(chosen, "--agent-pods")
+	chosen = append(chosen, "--agent-pods", "--cni-account", "--daemonset")
 	objects := render(t, "--set", "gateway.audit.output=file") // what is given with a log only
 	for name, kind := range map[string]string{"egress-sallyport-gateway": "StatefulSet", "egress-sallyport-agent": "DaemonSet"} {
 		command, args := arguments(t, containers(t, find(t, objects, kind, name))[0])

@@ -140,7 +140,8 @@ func whoMayGetNoNamespaceInstalls(r release) {
 	if _, err := r.Helm(t.Context(), "uninstall", "egress", "-n", r.namespace, "--no-hooks"); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.helm("install", "--kube-as-user", "installer"); err != nil {
+	// Only the CNI plugin's role needs that permission.
+	if err := r.helm("install", "--kube-as-user", "installer", "--set", "agent.cni.enabled=false"); err != nil {
 		t.Error(err)
 	}
 }
