@@ -42,6 +42,16 @@ spec:
   containers: [{name: client, image: %s, args: [client, --to, %s, --connects, 1s]}]
 `
 
+// bystander is a pod without a route on a given node.
+const bystander = `apiVersion: v1
+kind: Pod
+metadata: {name: bystander, namespace: %s}
+spec:
+  nodeName: %s
+  terminationGracePeriodSeconds: 1
+  containers: [{name: client, image: %s, args: [client, --to, %s, --connects, 1s]}]
+`
+
 // answering is a Service that answers at a port of the VIP.
 const answering = `apiVersion: v1
 kind: Service
@@ -130,6 +140,15 @@ func TestInstallToUninstall(t *testing.T) {
 		}
 		w.back(l.app, shop)
 		w.seen(l.app, asVIP)
+	})
+	w.step("start without the agent", func() { // the upgrade brings its socket back
+		_, err := w.Run(rest[0], "rm", "/run/sallyport/agent.sock")
+		w.must(err)
+		for _, namespace := range []string{"default", "elsewhere"} {
+			w.apply(fmt.Sprintf(bystander, namespace, lab.NodeName(rest[0]), cluster.PodImage, public))
+			w.kubectl("wait", "pod/bystander", "-n", namespace, "--for=condition=Ready", "--timeout=1h")
+		}
+		w.kubectl("delete", "pods", "-A", "--field-selector=metadata.name=bystander")
 	})
 	w.step("upgrade", func() {
 		since := time.Now()
