@@ -12,7 +12,9 @@ import (
 // can still list the deleted pod, so the node's interfaces and kernel routes decide who owns an address. The first result is the
 // node's pods, each with only the addresses that it still owns. The second is the "outliers": the pod addresses and subnets that
 // lie outside the node's pod CIDRs.
-func (a *Agent) podsWithOwnedAddrs(snap cluster.Snapshot, pods []cluster.Pod, bystanders []cluster.Arrival) ([]cluster.Pod, cluster.OutlierAddrs) {
+func (a *Agent) podsWithOwnedAddrs(
+	snap cluster.Snapshot, pods []cluster.Pod, bystanders []cluster.Arrival,
+) ([]cluster.Pod, cluster.OutlierAddrs) {
 	// network says which interface or kernel route leads to each pod address.
 	network := a.podLinks.Follow(append(cluster.AddrsOf(pods), a.outliers.Addrs()...), cluster.SubnetsOf(pods)...)
 	// Add the interfaces that only the BPF programs know, as with Cilium. AddPodLinks returns true if one of them has been

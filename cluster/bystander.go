@@ -89,7 +89,7 @@ func WithBystanders(pods []Pod, bystanders []Arrival) (_ []Pod, unlisted []netip
 	return pods, SortedAddrs(unlisted)
 }
 
-// OfExclusiveRoutes returns the addresses of the exclusive routes' VIPs' hostnames.
+// OfExclusiveRoutes returns the names of those VIPs that have an exclusive route with a hostname.
 func (n Names) OfExclusiveRoutes(routes []Route) Names {
 	exclusive := Names{}
 	for _, r := range routes {

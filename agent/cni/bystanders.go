@@ -83,11 +83,13 @@ func (c PluginConf) LockOutAgent() (unlock func(), _ error) {
 }
 
 // LockOutPlugin keeps the plugin from writing the agent's tables and BPF maps, until unlock is called.
-func (g *Gate) LockOutPlugin() (unlock func(), _ error) {
-	if !g.cfg.Enabled() {
-		return func() {}, nil
+func (g *Gate) LockOutPlugin() (unlock func()) {
+	if g.cfg.Enabled() {
+		if unlock, err := g.conf.lock(agentLock, unix.LOCK_EX); err == nil { // Listen reports a run directory that cannot be used
+			return unlock
+		}
 	}
-	return g.conf.lock(agentLock, unix.LOCK_EX)
+	return func() {}
 }
 
 func (c PluginConf) lock(name string, how int) (unlock func(), _ error) {

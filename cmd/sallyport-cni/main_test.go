@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/containernetworking/cni/libcni"
 	"github.com/containernetworking/cni/pkg/skel"
@@ -42,7 +43,7 @@ echo "${0##*/} $CNI_COMMAND $CNI_CONTAINERID $CNI_NETNS $CNI_IFNAME $CNI_ARGS $c
 
 // node is a directory with a CNI, and an agent that says yes to one pod.
 type node struct {
-	t   *testing.T
+	t   testing.TB
 	dir string
 }
 
@@ -52,7 +53,7 @@ var sandbox = &libcni.RuntimeConf{
 	CapabilityArgs: map[string]any{"portMappings": []any{map[string]any{"hostPort": 8080}}, "io.kubernetes.cri.pod-annotations": map[string]any{"a": "b"}},
 }
 
-func newNode(t *testing.T, version string) node {
+func newNode(t testing.TB, version string) node {
 	n := node{t, t.TempDir()}
 	n.write("bridge", recorder)
 	n.write("portmap", recorder)
@@ -223,6 +224,24 @@ func TestThePluginInAnotherListDoesNotLoop(t *testing.T) {
 			t.Errorf("with %s, ADD gives %s", name, got)
 		}
 	}
+}
+
+// BenchmarkAdd reports how much longer an ADD takes with the plugin than without any, while the agent says yes at once.
+func BenchmarkAdd(b *testing.B) {
+	plain, gated := newNode(b, "1.0.0"), newNode(b, "1.0.0")
+	gated.install()
+	timeOf := func(n node) time.Duration {
+		began := time.Now()
+		if got := n.run("ADD"); !strings.HasPrefix(got, "{") {
+			b.Fatal(got)
+		}
+		return time.Since(began)
+	}
+	var extra time.Duration
+	for b.Loop() {
+		extra += timeOf(gated) - timeOf(plain)
+	}
+	b.ReportMetric(extra.Seconds()*1000/float64(b.N), "extra-ms/op")
 }
 
 func FuzzCall(f *testing.F) {

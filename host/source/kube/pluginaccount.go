@@ -128,7 +128,8 @@ func (p *PluginAccount) awaitDeletion(ctx context.Context, resource schema.Group
 			continue
 		}
 		for event := range events.ResultChan() {
-			if object, is := event.Object.(*metav1.PartialObjectMetadata); is && (event.Type == watch.Deleted || object.DeletionTimestamp != nil) {
+			object, is := event.Object.(*metav1.PartialObjectMetadata)
+			if is && (event.Type == watch.Deleted || object.DeletionTimestamp != nil) {
 				p.edit(func(a *cluster.APIAccess) { a.Uninstalled = true })
 			}
 		}
