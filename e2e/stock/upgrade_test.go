@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/cluster"
+	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/released"
 	"github.com/sallyport/sallyport/host/source/kube"
 )
@@ -42,6 +43,11 @@ func TestUpgradeAndRollback(t *testing.T) {
 		u.run("helm rollback sallyport -n sallyport")
 		w.getsPods(3)
 		u.run(rolledOut)
+		// A node's next pod makes the newer plugin remove its configuration, as the upgrade steps say.
+		next := app{name: "next", namespace: "other", to: lab.PublicAddr}
+		w.deploy(next)
+		w.kubectl("rollout", "status", "daemonset", next.name, "--namespace", next.namespace, "--timeout=1h")
+		w.remove(next)
 		w.healthy()
 	})
 	w.step("an upgrade with reused values", func() { upgrade("--reuse-values") })
