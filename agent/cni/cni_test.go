@@ -139,6 +139,24 @@ func TestANodeWithoutANetworkIsNotReadyAndStaysGated(t *testing.T) {
 	}
 }
 
+func TestTheCommandInAPodsEventRemovesThePluginAlsoBesideAPlaceholder(t *testing.T) {
+	c := host(t)
+	network := c.ConfDir + "/10-cluster.conflist"
+	run(t, c, func(g *Gate, pass func(time.Duration)) {
+		g.Open()
+		os.Remove(network)
+		pass(checkEvery)
+	})
+	write(t, network, theirs)
+	_, files, _ := strings.Cut(strings.TrimSuffix(c.pluginConf().Advice(), "`"), " -- rm ")
+	for file := range strings.FieldsSeq(files) {
+		os.Remove(strings.TrimPrefix(file, "/host"))
+	}
+	if got := runtimeLoads(c); !strings.HasSuffix(got, "[bridge]") {
+		t.Errorf("after rm %s, a runtime loads %s", files, got)
+	}
+}
+
 func TestThePluginIsNotInstalledWhereItCannotWork(t *testing.T) {
 	for want, spoil := range map[string]func(Config){
 		"sorts before":                func(c Config) { write(t, c.ConfDir+"/0-first.conflist", theirs) },

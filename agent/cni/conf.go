@@ -16,7 +16,7 @@ import (
 const (
 	// File is the name of our configuration.
 	File = "00-00-sallyport.json"
-	// standbyFile exists only while File is a placeholder: see Gate.writePlaceholder.
+	// standbyFile is written when File becomes a placeholder: see Gate.writePlaceholder.
 	standbyFile = "00-00-sallyport.standby.json"
 	// Program is the name of the plugin's binary in a release.
 	Program = "sallyport-cni"
@@ -153,5 +153,6 @@ func (c PluginConf) Advice() string {
 	return fmt.Sprintf("If this persists, check the node's Sallyport agent: "+
 		"`kubectl get pods -A -l app.kubernetes.io/component=agent --field-selector spec.nodeName=%[1]s`. "+
 		"If Sallyport was removed, clean the node: "+
-		"`kubectl -n kube-system debug node/%[1]s --profile=sysadmin --image=busybox -- rm %[2]s`", c.Node, path.Join("/host", c.File))
+		"`kubectl -n kube-system debug node/%[1]s --profile=sysadmin --image=busybox -- rm -f %[2]s %[3]s`",
+		c.Node, path.Join("/host", c.File), path.Join("/host", path.Dir(c.File), standbyFile))
 }
