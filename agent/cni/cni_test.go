@@ -215,7 +215,8 @@ func TestAnUpgradeKeepsPodsInTheMeshUntilItsInstallerRestarts(t *testing.T) {
 		if rolledBack, _ := conf.GiveWayAfterRollback(); err != nil || rolledBack {
 			t.Fatalf("the plugin has the error %v, or sees a rollback", err)
 		}
-		return fmt.Sprint(typesOf(conf.WithCarried(network, []string{c.BinDir})))
+		network.Plugins = append(network.Plugins, conf.StillCarried(network, []string{c.BinDir})...)
+		return fmt.Sprint(typesOf(network))
 	}
 	for range 2 { // a restart of the agent changes nothing
 		run(t, c, func(g *Gate, _ func(time.Duration)) {

@@ -18,7 +18,7 @@ import (
 const renamedSuffix = ".cilium_bak"
 
 // install brings the plugin's files up to date. It reports whether our configuration was missing, and returns its Carried.
-func (g *Gate) install() (missing bool, carried []json.RawMessage, _ error) {
+func (g *Gate) install() (missing bool, carried []*libcni.PluginConfig, _ error) {
 	g.filesMu.Lock()
 	defer g.filesMu.Unlock()
 	have := g.conf.readOwnFile()
@@ -40,7 +40,11 @@ func (g *Gate) install() (missing bool, carried []json.RawMessage, _ error) {
 		return false, nil, err
 	}
 	want := fileContent{header: headerOf(network), Type: Plugin, PluginConf: g.conf}
-	want.Carried = stillCarried(slices.Concat(have.Carried, pluginsAddedToCopies(g.cfg.ConfDir)), network, g.cfg.BinDir)
+	have.Carried = append(have.Carried, pluginsAddedToCopies(g.cfg.ConfDir)...)
+	carried = have.StillCarried(network, []string{g.cfg.BinDir})
+	for _, plugin := range carried {
+		want.Carried = append(want.Carried, plugin.Bytes)
+	}
 	if err := errors.Join(g.retireChainedPlugin(), os.MkdirAll(g.conf.File+renamedSuffix, 0o755)); err != nil {
 		return false, nil, err
 	}
@@ -50,7 +54,7 @@ func (g *Gate) install() (missing bool, carried []json.RawMessage, _ error) {
 	if have.Type == "" {
 		g.log.Info("new pods pass Sallyport's CNI plugin", "cni_configuration", g.conf.File, "network", file)
 	}
-	return have.File == "", want.Carried, removeConfigurations(g.cfg.ConfDir, append([]string{standbyFile}, copyNames...)...)
+	return have.File == "", carried, removeConfigurations(g.cfg.ConfDir, append([]string{standbyFile}, copyNames...)...)
 }
 
 // writePlaceholder keeps our file from making a node Ready whose CNI has no configuration. Without any file, pods could start

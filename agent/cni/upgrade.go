@@ -59,36 +59,24 @@ func pluginsAddedToCopies(confDir string) (added []json.RawMessage) {
 	return added
 }
 
-// stillCarried returns one plugin of each type that the network lacks, unless its binary has been uninstalled.
-func stillCarried(plugins []json.RawMessage, network *libcni.NetworkConfigList, binDir string) (carried []json.RawMessage) {
-	list := *network
-	for _, plugin := range (PluginConf{Carried: plugins}).WithCarried(&list, []string{binDir}).Plugins[len(network.Plugins):] {
-		carried = append(carried, plugin.Bytes)
-	}
-	return carried
-}
-
-// WithCarried appends to the network those carried plugins that it lacks, and whose binary is in one of the directories.
-func (c PluginConf) WithCarried(network *libcni.NetworkConfigList, binDirs []string) *libcni.NetworkConfigList {
+// StillCarried returns one carried plugin of each type that the network lacks, if its binary is in one of the directories.
+func (c PluginConf) StillCarried(network *libcni.NetworkConfigList, binDirs []string) (plugins []*libcni.PluginConfig) {
+	types := typesOf(network)
 	for _, text := range c.Carried {
 		plugin, err := libcni.NetworkPluginConfFromBytes(text)
-		if err != nil || slices.Contains(typesOf(network), plugin.Network.Type) {
-			continue
-		}
-		if isInstalled(plugin.Network.Type, binDirs) {
-			network.Plugins = append(slices.Clip(network.Plugins), plugin)
+		if err == nil && !slices.Contains(types, plugin.Network.Type) && isInstalled(plugin.Network.Type, binDirs) {
+			types = append(types, plugin.Network.Type)
+			plugins = append(plugins, plugin)
 		}
 	}
-	return network
+	return plugins
 }
 
-func (c Config) carriedProblems(carried []json.RawMessage) (problems []cluster.Problem) {
-	for _, text := range carried {
-		var plugin struct{ Type string }
-		_ = json.Unmarshal(text, &plugin) // stillCarried has parsed it
+func (c Config) carriedProblems(carried []*libcni.PluginConfig) (problems []cluster.Problem) {
+	for _, plugin := range carried {
 		problems = append(problems, cluster.CNIPluginCarried.On(cluster.Object{Name: "CNI " + c.ConfDir}, fmt.Sprintf(
 			"the plugin %s was only in the previous release's copy of the CNI configuration, so Sallyport runs it for now: "+
-				"restart the pods that install it, such as istio-cni-node", plugin.Type)))
+				"restart the pods that install it, such as istio-cni-node", plugin.Network.Type)))
 	}
 	return problems
 }

@@ -55,7 +55,8 @@ func newCall(args *skel.CmdArgs) (call, error) {
 	if err != nil {
 		return c, fmt.Errorf("sallyport: find the node's own network: %w", err)
 	}
-	c.network = c.own.WithCarried(network, binDirs)
+	network.Plugins = append(network.Plugins, c.own.StillCarried(network, binDirs)...)
+	c.network = network
 	return c, os.Setenv(outerEnv, file)
 }
 

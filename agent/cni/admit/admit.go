@@ -50,13 +50,14 @@ func Pod(ctx context.Context, conf cni.PluginConf, pod Sandbox) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	a := admission{conf: conf, pod: pod, arrival: cluster.Arrival{UID: pod.UID, Addrs: pod.Addrs}}
+	var lastErr error
 	for {
 		// The error of an attempt that the timeout has cut short would hide the cause.
-		if err := a.try(ctx); err == nil || ctx.Err() == nil || a.lastErr == nil {
-			a.lastErr = err
+		if err := a.try(ctx); err == nil || ctx.Err() == nil || lastErr == nil {
+			lastErr = err
 		}
-		if a.lastErr == nil || !reconcile.Pause(ctx, pollEvery) {
-			return a.lastErr
+		if lastErr == nil || !reconcile.Pause(ctx, pollEvery) {
+			return lastErr
 		}
 	}
 }
@@ -67,7 +68,6 @@ type admission struct {
 	pod     Sandbox
 	arrival cluster.Arrival
 	verdict *verdict // nil until the source has answered
-	lastErr error
 }
 
 func (a *admission) try(ctx context.Context) error {

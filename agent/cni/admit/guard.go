@@ -84,7 +84,7 @@ func (v *verdict) nodes(bystanders []netip.Addr) (nodes []steer.Node) {
 	plan.Peers = cluster.SortedAddrs(slices.Concat(plan.Peers, s.Outside))
 	for _, v6 := range []bool{false, true} {
 		node := steer.Node{Tunnel: s.Tunnel, IPv6: v6, Plan: plan.Of(v6), HolderAPIPort: s.HolderAPIPort, Inlets: s.BPFDir != ""}
-		node.Pods.Known = slices.DeleteFunc(slices.Clone(bystanders), func(addr netip.Addr) bool { return addr.Is6() != v6 })
+		node.Pods = node.Pods.WithKnown(bystanders, v6)
 		if len(node.Pods.Known) == 0 {
 			continue
 		}
