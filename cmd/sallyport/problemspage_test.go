@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,34 +15,58 @@ import (
 )
 
 const (
-	problemsPage   = "../../docs/reference/problems.md"
-	problemsHeader = "| Code | Reason | Severity | Effect | Moves a VIP | Meaning | Fix |\n|---|---|---|---|---|---|---|\n"
+	problemsPage = "../../docs/reference/problems.md"
+	problemsMark = "<!-- make docs writes the rest -->\n"
 )
 
 var flagInProse = regexp.MustCompile(`--[a-z][a-z-]*`)
 
+// problemEntry returns the kind's item in the page's list. It has no fix, because each problem's message has one.
+func problemEntry(k *cluster.ProblemKind) string {
+	p := k.On(cluster.Object{}, "")
+	if k.Fault.OfHolder() != 0 && k.Effect == "" {
+		p.Effect = cluster.Drop // as on the holder
+	}
+	var tags []string
+	if p.Severity() != cluster.Warning {
+		tags = append(tags, string(p.Severity()))
+	}
+	if p.Effect != cluster.NoEffect {
+		tags = append(tags, string(p.Effect))
+	}
+	if k.Fault != 0 {
+		tags = append(tags, "impairs")
+	}
+	name := "`" + string(k.Code) + "`"
+	if len(tags) > 0 {
+		name += " (" + strings.Join(tags, ", ") + ")"
+	}
+	return fmt.Sprintf("- %s: %s\n", name, flagInProse.ReplaceAllString(k.Meaning, "`$0`"))
+}
+
 func TestProblemsPageHasEveryKind(t *testing.T) {
-	sentence := func(text string) string { return flagInProse.ReplaceAllString(text, "`$0`") }
-	text := page(t, problemsPage)
-	introduction, _, _ := strings.Cut(text, problemsHeader)
-	var want strings.Builder
-	want.WriteString(introduction + problemsHeader)
+	const others = "Other codes" // the heading of the kinds without a reason
+	entries := map[string]string{}
 	for _, k := range cluster.ProblemKinds() {
 		if !regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)+$`).MatchString(string(k.Code)) || k.Meaning == "" || k.Fix == "" {
 			t.Errorf("%+v needs a code of lower-case words, a meaning and a fix", *k)
 		}
-		p := k.On(cluster.Object{}, "")
-		moves := "no"
-		if k.Fault != 0 {
-			moves = "yes"
+		entries[cmp.Or(string(k.Reason), others)] += problemEntry(k)
+	}
+	text := page(t, problemsPage)
+	introduction, _, _ := strings.Cut(text, problemsMark)
+	var want strings.Builder
+	want.WriteString(introduction + problemsMark)
+	reasons := slices.Sorted(slices.Values(constants(t, "../../cluster", "Reason")))
+	for _, heading := range append(reasons, others) {
+		if entries[heading] == "" {
+			t.Errorf("no kind of problem has the reason %s", heading)
 		}
-		if k.Fault.OfHolder() != 0 && k.Effect == "" {
-			p.Effect = cluster.Drop // as on the holder
-		} else if k.Fault == cluster.Mover {
-			moves = "at a failover"
-		}
-		fmt.Fprintf(&want, "| `%s` | %s | %s | %s | %s | %s | %s |\n",
-			k.Code, cmp.Or(p.Reason, "varies"), p.Severity(), p.Effect, moves, sentence(k.Meaning), sentence(k.Fix))
+		fmt.Fprintf(&want, "\n### %s\n\n%s", heading, entries[heading])
+		delete(entries, heading)
+	}
+	for reason := range entries {
+		t.Errorf("the reason %s is no constant of package cluster", reason)
 	}
 	if *update {
 		if err := os.WriteFile(problemsPage, []byte(want.String()), 0o644); err != nil {

@@ -45,6 +45,9 @@ func reasonsOfTheManual(t *testing.T) map[string]string {
 	for _, reason := range entries(t, "Problems") {
 		pages[reason] = troubleshootingPage
 	}
+	for _, m := range regexp.MustCompile(`(?m)^### (\w+)$`).FindAllStringSubmatch(page(t, problemsPage), -1) {
+		pages[m[1]] = problemsPage
+	}
 	return pages
 }
 
