@@ -11,11 +11,20 @@ import (
 // manual returns the text of each page and example, with continued lines joined.
 func manual(t *testing.T) map[string]string {
 	t.Helper()
+	pages := manualAsWritten(t)
+	for path, text := range pages {
+		pages[path] = strings.ReplaceAll(text, "\\\n", " ")
+	}
+	return pages
+}
+
+func manualAsWritten(t *testing.T) map[string]string {
+	t.Helper()
 	pages := map[string]string{}
 	for _, root := range []string{"../README.md", "../docs", "../examples", "../charts/sallyport/README.md", "../charts/sallyport/templates/NOTES.txt"} {
 		err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 			if err == nil && !d.IsDir() && filepath.Ext(path) != ".png" {
-				pages[path] = strings.ReplaceAll(string(read(t, path)), "\\\n", " ")
+				pages[path] = string(read(t, path))
 			}
 			return err
 		})
@@ -61,5 +70,19 @@ func TestNoCommandOfTheManualPullsAnUnpublishedImage(t *testing.T) {
 		if seen < rule.atLeast {
 			t.Errorf("only %d commands match %s", seen, rule.commands)
 		}
+	}
+}
+
+// The count is that of `cat README.md $(find docs -name '*.md') | wc -w`.
+func TestTheManualStaysWithinItsBudget(t *testing.T) {
+	const budget = 60_000
+	words := 0
+	for path, text := range manualAsWritten(t) {
+		if path == "../README.md" || (strings.HasPrefix(path, "../docs/") && filepath.Ext(path) == ".md") {
+			words += len(strings.Fields(text))
+		}
+	}
+	if words > budget {
+		t.Errorf("README.md and docs have %d words, want at most %d: delete a repeat or a topic", words, budget)
 	}
 }
