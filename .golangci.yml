@@ -43,6 +43,7 @@ linters:
             - "**/host/trace/*.go"
             - "**/internal/cidrs/*.go"
             - "**/internal/escape/*.go"
+            - "**/internal/inet/*.go"
             - "**/internal/netfilter/*.go"
             - "**/internal/spelling/*.go"
             - "**/proxy/*.go"
@@ -66,6 +67,7 @@ linters:
             - github.com/sallyport/sallyport/host/doctor$
             - github.com/sallyport/sallyport/internal/cidrs$
             - github.com/sallyport/sallyport/internal/escape$
+            - github.com/sallyport/sallyport/internal/inet$
             - github.com/sallyport/sallyport/internal/spelling$
           deny:
             - {pkg: net, desc: "pure packages touch nothing; net/netip is for addresses"}

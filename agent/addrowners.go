@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // podsWithOwnedAddrs keeps a new pod from inheriting the EgressRoutes of a deleted pod whose address it has got. The API server
@@ -41,8 +42,8 @@ func (a *Agent) podsWithOwnedAddrs(
 // podCIDRs returns the node's pod CIDRs of both address families. It calls NewUnknownPodRanges only for that function's choice of
 // CIDRs: those of --pod-cidr, or else the Node object's podCIDRs. The choice does not depend on the pods, so it passes none.
 func (a *Agent) podCIDRs(snap cluster.Snapshot) (cidrs []netip.Prefix) {
-	for _, v6 := range []bool{false, true} {
-		cidrs = append(cidrs, cluster.NewUnknownPodRanges(snap, a.cfg.NodeName, v6, nil, a.cfg.PodRanges).Ranges...)
+	for _, family := range inet.Families {
+		cidrs = append(cidrs, cluster.NewUnknownPodRanges(snap, a.cfg.NodeName, family, nil, a.cfg.PodRanges).Ranges...)
 	}
 	return cidrs
 }
@@ -53,5 +54,5 @@ func (a *Agent) podBridges() []netip.Prefix {
 	if err != nil {
 		a.log.Warn("cannot find the subnet of a pod outside the pod CIDRs", "error", err)
 	}
-	return slices.DeleteFunc(subnets, func(p netip.Prefix) bool { return p.Contains(a.tunnelEndpoint(p.Addr().Is6())) })
+	return slices.DeleteFunc(subnets, func(p netip.Prefix) bool { return p.Contains(a.tunnelEndpoint(inet.FamilyOf(p.Addr()))) })
 }

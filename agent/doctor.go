@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Doctor collects this node's facts for `sallyport doctor`, and probes the path to each VIP. It implements server.Program.
@@ -33,7 +34,7 @@ func (a *Agent) Doctor(ctx context.Context) doctor.Host {
 // address to the TCP port that the holder serves to agents. tunnelAddr is the address to which nodes tunnel for the VIP. Unlike
 // a ping, this works behind any firewall that lets Sallyport work, because the firewall must allow that port.
 func (a *Agent) dialHolder(ctx context.Context, tunnelAddr netip.Addr) error {
-	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.tunnelEndpoint(tunnelAddr.Is6()).AsSlice()}, Timeout: time.Second}
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: a.tunnelEndpoint(inet.FamilyOf(tunnelAddr)).AsSlice()}, Timeout: time.Second}
 	conn, err := dialer.DialContext(ctx, "tcp", netip.AddrPortFrom(tunnelAddr, a.cfg.Names.Port).String())
 	if err == nil {
 		conn.Close()

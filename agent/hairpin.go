@@ -7,6 +7,7 @@ import (
 	"github.com/sallyport/sallyport/agent/ctmark"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // hairpins tracks hairpin connections: those from this node's pods to a callback. A callback is a port of a VIP that a
@@ -39,10 +40,10 @@ func (h *hairpins) endDisallowed(snap cluster.Snapshot, pods []cluster.Pod, plan
 
 // allowedCallbacks returns the callbacks that this node DNATs for its own pods, in both address families.
 func (h *hairpins) allowedCallbacks(snap cluster.Snapshot, pods []cluster.Pod, plan cluster.Plan) (all []cluster.PlannedCallback) {
-	for _, v6 := range []bool{false, true} {
-		if family := plan.Of(v6); len(family.Callbacks) > 0 {
-			unknownPodRanges := cluster.NewUnknownPodRanges(snap, h.node, v6, pods, h.podRanges)
-			all = append(all, family.Hairpin(snap, h.node, unknownPodRanges).Callbacks...)
+	for _, family := range inet.Families {
+		if familyPlan := plan.Of(family); len(familyPlan.Callbacks) > 0 {
+			unknownPodRanges := cluster.NewUnknownPodRanges(snap, h.node, family, pods, h.podRanges)
+			all = append(all, familyPlan.Hairpin(snap, h.node, unknownPodRanges).Callbacks...)
 		}
 	}
 	return all

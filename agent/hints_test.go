@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -75,7 +76,7 @@ func TestTheRulesForHintsHaveEachDestinationOnce(t *testing.T) {
 	}
 	plan, _ := cluster.Build(view, nil)
 	var table netfilter.Table
-	steer.RecordUnselected(&table, cluster.NewAdvisor(view, plan.Of(false)))
+	steer.RecordUnselected(&table, cluster.NewAdvisor(view, plan.Of(inet.IPv4)))
 	if targets := table.Classifiers[0].DefaultTargets; len(targets) != routes || len(table.Chains) != 2 {
 		t.Errorf("the rules have %d chains and the destinations %v, want 2 and %d destinations", len(table.Chains), targets, routes)
 	}

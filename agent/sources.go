@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/host/apply"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/task"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/internal/reconcile"
@@ -40,8 +41,8 @@ func (a *Agent) bindSources(run *applyRun) error {
 func (a *Agent) checkSources(run *applyRun, families ...*apply.Wanted) {
 	for _, w := range families {
 		if w != nil {
-			plan := cluster.Plan{VIPs: run.rulesPlan.VIPs, Blocks: run.rulesPlan.Blocks}.Of(w.Table.IPv6)
-			plan.VIPs = cluster.SortedAddrs(slices.Concat(plan.VIPs, a.vipsOfDeletedRoutes(w.Table.IPv6)))
+			plan := cluster.Plan{VIPs: run.rulesPlan.VIPs, Blocks: run.rulesPlan.Blocks}.Of(w.Table.Family)
+			plan.VIPs = cluster.SortedAddrs(slices.Concat(plan.VIPs, a.vipsOfDeletedRoutes(w.Table.Family)))
 			steer.CheckSources(&w.Table, run.tunnel, a.cfg.Names.Port, plan, run.wiring)
 		}
 	}
@@ -49,11 +50,11 @@ func (a *Agent) checkSources(run *applyRun, families ...*apply.Wanted) {
 
 // vipsOfDeletedRoutes returns the VIPs that the kernel's rules guard, while a deleted route may yet come back. Only the kernel
 // still knows that route's VIP, also after a restart.
-func (a *Agent) vipsOfDeletedRoutes(v6 bool) (vips []netip.Addr) {
+func (a *Agent) vipsOfDeletedRoutes(family inet.Family) (vips []netip.Addr) {
 	if len(a.deletedRoutes.Routes) == 0 {
 		return nil
 	}
-	_ = a.tables.Elements(wire.Table{Family: wire.IP(v6), Name: steer.TableName}, steer.VIPSet, func(e wire.Element) { // none after a boot
+	_ = a.tables.Elements(wire.Table{Family: wire.IP(family), Name: steer.TableName}, steer.VIPSet, func(e wire.Element) { // none after a boot
 		if vip, ok := netip.AddrFromSlice([]byte(e.Key)); ok {
 			vips = append(vips, vip)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
@@ -20,7 +21,7 @@ func uplinks(nodeIPs ...netip.Addr) []string {
 		if !addr.IsValid() {
 			continue
 		}
-		for _, hop := range slices.Concat(uplink.Hops(addr, 0), uplink.Hops(uplink.DefaultRouteProbe(addr.Is6()), 0)) {
+		for _, hop := range slices.Concat(uplink.Hops(addr, 0), uplink.Hops(uplink.DefaultRouteProbe(inet.FamilyOf(addr)), 0)) {
 			if link, err := netlink.LinkByIndex(hop.Index); err == nil && link.Type() != "bridge" {
 				names = append(names, link.Attrs().Name)
 			}

@@ -6,23 +6,24 @@ import (
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/host/apply"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/vip/segment"
 )
 
 // want returns the desired kernel state of one address family, or nil if the family needs none. IPv4 is set up even
 // before there are routes.
-func (a *Agent) want(run *applyRun, v6 bool) (*apply.Wanted, []cluster.Problem) {
-	node, problems := a.describeNode(run, v6)
-	tunnelEndpoint := run.snap.TunnelAddr(a.cfg.NodeName, a.cfg.NodeIP, v6)
+func (a *Agent) want(run *applyRun, family inet.Family) (*apply.Wanted, []cluster.Problem) {
+	node, problems := a.describeNode(run, family)
+	tunnelEndpoint := run.snap.TunnelAddr(a.cfg.NodeName, a.cfg.NodeIP, family)
 	// A family is unused, and needs no tunnel, in two cases:
 	//   - It is IPv6, and no route, VIP or CNI needs IPv6.
 	//   - The node has neither an address nor a selected pod in the family.
-	needsNoIPv6 := v6 && !run.rulesPlan.UsesFamily(true) && len(node.VIPs) == 0 && !a.dataPlane.NeedsIPv6(run.snap, run.local.Pods)
+	needsNoIPv6 := family == inet.IPv6 && !run.rulesPlan.UsesFamily(inet.IPv6) && len(node.VIPs) == 0 && !a.dataPlane.NeedsIPv6(run.snap, run.local.Pods)
 	unused := needsNoIPv6 || (!tunnelEndpoint.IsValid() && len(node.Plan.Pods) == 0)
 	// An unused family needs no table either, unless it must hold packets back. Pods may have addresses of this family even if the
 	// Node has none.
 	mayHavePods := len(node.Pods.Ranges)+len(node.Pods.Known) > 0
-	if unused && len(node.Holds) == 0 && (!mayHavePods || !run.rulesPlan.UsesFamily(v6)) {
+	if unused && len(node.Holds) == 0 && (!mayHavePods || !run.rulesPlan.UsesFamily(family)) {
 		return nil, nil
 	}
 	hairpin := node.Plan.Hairpin(run.snap, a.cfg.NodeName, node.Pods) // the Services at VIPs that this node's pods may use
@@ -49,7 +50,7 @@ func (a *Agent) want(run *applyRun, v6 bool) (*apply.Wanted, []cluster.Problem) 
 		routed = nil
 	}
 	tunnelPlan := run.tunnel.AgentPlan(tunnelEndpoint, routed)
-	tunnelPlan.IPv6 = v6
+	tunnelPlan.Family = family
 	tunnelPlan.Headroom = segment.Headroom(a.cfg.NodeIP, a.cfg.VIPs) // for the second encapsulation of an IPv6 cloud VIP
 	// Without a tunnel, the table only drops packets. An example is the IPv6 destinations of a route that has only IPv4 VIPs.
 	onlyDrops := unused || (len(node.VIPs) == 0 && !tunnelEndpoint.IsValid())
@@ -57,18 +58,18 @@ func (a *Agent) want(run *applyRun, v6 bool) (*apply.Wanted, []cluster.Problem) 
 }
 
 // describeNode collects what one address family's rules follow from.
-func (a *Agent) describeNode(run *applyRun, v6 bool) (steer.Node, []cluster.Problem) {
+func (a *Agent) describeNode(run *applyRun, family inet.Family) (steer.Node, []cluster.Problem) {
 	// A new pod may send before the agent knows it. pods has the addresses that such a pod can have. They are the node's pod
 	// CIDRs, plus the outliers: the bridge subnets and single pod addresses outside those CIDRs. Problems reports the pods outside
 	// the ranges, so the single addresses are added only after that call.
-	pods := cluster.NewUnknownPodRanges(run.snap, a.cfg.NodeName, v6, run.local.Pods, a.dataPlane.PodCIDRs())
-	pods = pods.WithOutliers(cluster.OutlierAddrs{Subnets: run.outlierAddrs.Subnets}, v6)
-	problems := pods.Problems(run.snap.Routes, a.cfg.NodeName, v6)
-	pods = pods.WithOutliers(run.outlierAddrs, v6).WithKnown(run.unlistedBystanders, v6)
-	view := cluster.NodeView{Snapshot: run.local, IPv6: v6, Plan: run.rulesPlan.Of(v6), PlanProblems: run.planProblems, PodRanges: pods}
+	pods := cluster.NewUnknownPodRanges(run.snap, a.cfg.NodeName, family, run.local.Pods, a.dataPlane.PodCIDRs())
+	pods = pods.WithOutliers(cluster.OutlierAddrs{Subnets: run.outlierAddrs.Subnets}, family)
+	problems := pods.Problems(run.snap.Routes, a.cfg.NodeName, family)
+	pods = pods.WithOutliers(run.outlierAddrs, family).WithKnown(run.unlistedBystanders, family)
+	view := cluster.NodeView{Snapshot: run.local, Family: family, Plan: run.rulesPlan.Of(family), PlanProblems: run.planProblems, PodRanges: pods}
 	return steer.Node{
-		Tunnel: run.tunnel, IPv6: v6, Plan: run.plan.Of(v6), Holds: view.Holds(), Pods: pods,
-		VIPs: tunnel.OfFamily(v6, run.policyRoutes), Marked: a.ctMarks.Get(), Grace: run.grace,
+		Tunnel: run.tunnel, Family: family, Plan: run.plan.Of(family), Holds: view.Holds(), Pods: pods,
+		VIPs: tunnel.OfFamily(family, run.policyRoutes), Marked: a.ctMarks.Get(), Grace: run.grace,
 		HolderAPIPort: a.cfg.Names.Port, APIServers: run.local.APIServers, ContainerNetworks: a.exemptNetworks, IPVS: isIPVSLoaded(),
 	}, problems
 }

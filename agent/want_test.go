@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport/sallyport/e2e/recording"
 	"github.com/sallyport/sallyport/host/apply"
 	"github.com/sallyport/sallyport/internal/cidrs"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/model"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
@@ -138,8 +139,8 @@ func drawNodes(t *rapid.T) (nodes []drawnNode) {
 		a.exemptNetworks = prefixesOf("172.17.0.0/16")
 	}
 	ipvs, cilium := oneIn(t, 4, "IPVS"), oneIn(t, 3, "Cilium")
-	for _, v6 := range []bool{false, true} {
-		w, _ := a.want(run, v6)
+	for _, family := range inet.Families {
+		w, _ := a.want(run, family)
 		if w == nil {
 			continue
 		}
@@ -219,7 +220,7 @@ func TestAllTablesHoldTheSamePacketsBack(t *testing.T) {
 			caught.Add(n.Node, cluster.Hairpin{}, steer.Responses{})
 			blockedFrom, blockedTo := n.BlockedCIDRs()
 			ofFamily := func(all []netip.Addr) *rapid.Generator[netip.Addr] {
-				return rapid.SampledFrom(slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool { return a.Is6() != n.IPv6 }))
+				return rapid.SampledFrom(slices.DeleteFunc(slices.Clone(all), func(a netip.Addr) bool { return !n.Family.Has(a) }))
 			}
 			for range 40 {
 				p := model.Packet{

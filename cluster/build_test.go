@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func addr(s string) netip.Addr     { return netip.MustParseAddr(s) }
@@ -368,8 +370,8 @@ func TestAFamilyWithoutAVIPNeedsNoNodeAddress(t *testing.T) {
 	s := cluster()
 	s.Pods[0].Addrs = append(s.Pods[0].Addrs, addr("fd00::1"))
 	s.Routes[0].Destinations = append(s.Routes[0].Destinations, Destination{Host: "api.partner.example"})
-	if plan, problems := Build(s, nil); len(plan.Of(true).Pods) != 1 || len(problems) > 0 {
-		t.Errorf("the plan has the IPv6 pods %v, and the problems %v", plan.Of(true).Pods, problems)
+	if plan, problems := Build(s, nil); len(plan.Of(inet.IPv6).Pods) != 1 || len(problems) > 0 {
+		t.Errorf("the plan has the IPv6 pods %v, and the problems %v", plan.Of(inet.IPv6).Pods, problems)
 	}
 }
 

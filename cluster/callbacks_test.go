@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func ranges(texts ...string) (out []netip.Prefix) {
@@ -111,7 +113,7 @@ func TestCallbacks(t *testing.T) {
 				t.Errorf("callbacks\n%s\nwant\n%s", text, c.want)
 			}
 			wantProblems(t, found, c.problems...)
-			if four, six := plan.Of(false).Callbacks, plan.Of(true).Callbacks; len(four)+len(six) != len(plan.Callbacks) || len(six) > 0 && !six[0].VIP.Is6() {
+			if four, six := plan.Of(inet.IPv4).Callbacks, plan.Of(inet.IPv6).Callbacks; len(four)+len(six) != len(plan.Callbacks) || len(six) > 0 && !six[0].VIP.Is6() {
 				t.Errorf("of %d callbacks %v are IPv4 and %v IPv6", len(plan.Callbacks), four, six)
 			}
 		})
@@ -186,7 +188,7 @@ func TestHairpin(t *testing.T) {
 		}
 		plan, found := Build(s, nil)
 		wantProblems(t, found)
-		unknownPodRanges := NewUnknownPodRanges(s, "n1", false, s.Pods, nil)
+		unknownPodRanges := NewUnknownPodRanges(s, "n1", inet.IPv4, s.Pods, nil)
 		got := ""
 		for _, c := range plan.Hairpin(s, "n1", unknownPodRanges).Callbacks {
 			if got = fmt.Sprint(c.From); !slices.Equal(c.Pods, []netip.AddrPort{elsewhere}) {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 	"testing"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // A node and a pod with both families, and a route with an IPv4 VIP: what makes IPv4 rules
@@ -34,29 +36,29 @@ func TestAPlanOfOneFamily(t *testing.T) {
 		t.Errorf("problems %v", found)
 	}
 	for _, c := range []struct {
-		v6                        bool
+		family                    inet.Family
 		pods, members, vips, ends string
 		destinations              [2]int
 	}{
-		{false, "[10.244.1.1 [0]]", "[{10.244.1.1 192.0.2.1} {10.244.1.2 192.0.2.1}]", "[192.0.2.10]", "[192.0.2.1]", [2]int{1, 0}},
-		{true, "[2001:db8:244::1 [1]]", "[{2001:db8:244::1 2001:db8:2::1} {2001:db8:244::2 2001:db8:2::1}]", "[2001:db8:2::10]", "[2001:db8:2::1]", [2]int{0, 1}},
+		{inet.IPv4, "[10.244.1.1 [0]]", "[{10.244.1.1 192.0.2.1} {10.244.1.2 192.0.2.1}]", "[192.0.2.10]", "[192.0.2.1]", [2]int{1, 0}},
+		{inet.IPv6, "[2001:db8:244::1 [1]]", "[{2001:db8:244::1 2001:db8:2::1} {2001:db8:244::2 2001:db8:2::1}]", "[2001:db8:2::10]", "[2001:db8:2::1]", [2]int{0, 1}},
 	} {
-		part := plan.Of(c.v6)
+		part := plan.Of(c.family)
 		var pods []string
 		for _, p := range part.Pods {
 			pods = append(pods, fmt.Sprint(p.Addr, " ", p.Routes))
 		}
 		if got := fmt.Sprint(pods); got != c.pods {
-			t.Errorf("IPv6 %t: pods %s, want %s", c.v6, got, c.pods)
+			t.Errorf("%s: pods %s, want %s", c.family, got, c.pods)
 		}
 		if got := fmt.Sprint(part.Members); got != c.members {
-			t.Errorf("IPv6 %t: members %s, want %s", c.v6, got, c.members)
+			t.Errorf("%s: members %s, want %s", c.family, got, c.members)
 		}
 		if fmt.Sprint(part.VIPs) != c.vips || fmt.Sprint(part.Peers) != c.ends {
-			t.Errorf("IPv6 %t: VIPs %s and peers %s, want %s and %s", c.v6, part.VIPs, part.Peers, c.vips, c.ends)
+			t.Errorf("%s: VIPs %s and peers %s, want %s and %s", c.family, part.VIPs, part.Peers, c.vips, c.ends)
 		}
 		if got := [2]int{len(part.Routes[0].Destinations), len(part.Routes[1].Destinations)}; got != c.destinations {
-			t.Errorf("IPv6 %t: destinations %d, want %d", c.v6, got, c.destinations)
+			t.Errorf("%s: destinations %d, want %d", c.family, got, c.destinations)
 		}
 	}
 }
@@ -86,7 +88,7 @@ func TestARouteOfTwoFamilies(t *testing.T) {
 		{"2001:db8:7::1", "", ""},
 	} {
 		dst := addr(c.dst)
-		part := plan.Of(dst.Is6())
+		part := plan.Of(inet.FamilyOf(dst))
 		if len(part.Pods) != 1 || part.Pods[0].Addr.Is6() != dst.Is6() {
 			t.Fatalf("pods %v for %s", part.Pods, dst)
 		}
@@ -100,10 +102,10 @@ func TestARouteOfTwoFamilies(t *testing.T) {
 	wantProblems(t, Notes(view), "EgressRoute four: spec.destinations: only IPv4 CIDRs, but the cluster's pods also have IPv6")
 	view.Pods[0].Addrs = view.Pods[0].Addrs[:1]
 	wantProblems(t, Notes(view))
-	if view.Routes = view.Routes[1:]; plan.UsesFamily(true) != true {
+	if view.Routes = view.Routes[1:]; plan.UsesFamily(inet.IPv6) != true {
 		t.Error("the plan has IPv6")
 	}
-	if plan, _ = Build(view, nil); plan.UsesFamily(true) {
+	if plan, _ = Build(view, nil); plan.UsesFamily(inet.IPv6) {
 		t.Error("IPv6 is made though no route has any")
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"math/bits"
 	"net/netip"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Gateways compare their faults to decide which of them should hold a VIP. This file defines the kinds of fault, and which VIPs
@@ -110,8 +112,8 @@ func (f Faults) Of(vip netip.Addr) Harm {
 }
 
 // OfFamily returns the harm to the VIPs of one address family.
-func (f Faults) OfFamily(v6 bool) Harm {
-	if v6 {
+func (f Faults) OfFamily(family inet.Family) Harm {
+	if family == inet.IPv6 {
 		return Harm{Fault: f, To: netip.PrefixFrom(netip.IPv6Unspecified(), 0)}
 	}
 	return Harm{Fault: f, To: netip.PrefixFrom(netip.IPv4Unspecified(), 0)}

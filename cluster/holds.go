@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -64,7 +65,7 @@ func (h Hold) StandsForARoute() bool {
 // NodeView is what decides one node's holds in one address family.
 type NodeView struct {
 	Snapshot // the node's part of the cluster state
-	IPv6     bool
+	Family   inet.Family
 	// Plan is of that family. It includes the routes that only block traffic (PlannedRoute.BlocksOnly).
 	Plan         Plan
 	PlanProblems []Problem // as Build has returned them
@@ -94,7 +95,7 @@ func (n NodeView) Holds() []Hold {
 
 // holdsInPool returns the holds on masqueraded packets into the pod pool, which the other holds leave out.
 func (n NodeView) holdsInPool(unknown, routeless Senders) []Hold {
-	pools := filter(n.PodPool, func(p *netip.Prefix) bool { return p.Addr().Is6() == n.IPv6 })
+	pools := filter(n.PodPool, func(p *netip.Prefix) bool { return n.Family.Has(p.Addr()) })
 	reachesIntoPool := func(r *PlannedRoute) bool { return !r.FailOpen && len(r.InPool) > 0 }
 	if len(pools) == 0 || (routeless.empty() && !slices.ContainsFunc(n.Plan.Routes, func(r PlannedRoute) bool { return reachesIntoPool(&r) })) {
 		return nil

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // A route to 0.0.0.0/0 is meant to match every partner, but a dual-stack client prefers a partner's IPv6 address and would bypass
@@ -28,10 +30,10 @@ func (d Destination) isEverything() bool { return d.CIDR.Bits() == 0 }
 // implied returns the route's implied destinations. They exclude the addresses of the Kubernetes API servers.
 func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
 	for i, d := range r.Destinations {
-		v6 := d.CIDR.Addr().Is6()
+		family := inet.FamilyOf(d.CIDR.Addr())
 		// If the route lists a public CIDR of the other family, the user has chosen what to match there, and nothing is implied.
 		isPublicOfOtherFamily := func(o Destination) bool {
-			return o.Host == "" && o.CIDR.Addr().Is6() != v6 && !o.CIDR.Addr().IsPrivate()
+			return o.Host == "" && !family.Has(o.CIDR.Addr()) && !o.CIDR.Addr().IsPrivate()
 		}
 		if !d.isEverything() || slices.ContainsFunc(r.Destinations, isPublicOfOtherFamily) {
 			continue
@@ -46,7 +48,7 @@ func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
 			all = append(all, Destination{CIDR: cidr, Except: normalize(except), Ports: d.Ports, position: cmp.Or(d.position, i+1), implied: true})
 		}
 		// ::/0 implies all of IPv4 but the private ranges. 0.0.0.0/0 implies global IPv6, and the NAT64 form of itself.
-		if v6 {
+		if family == inet.IPv6 {
 			add(netip.PrefixFrom(netip.IPv4Unspecified(), 0), privateIPv4)
 			continue
 		}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 	"testing"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestHostTakes(t *testing.T) {
@@ -49,7 +51,7 @@ func TestHostsAreTakenByTheirAddresses(t *testing.T) {
 	}
 	wantProblems(t, problems,
 		"EgressRoute payments: spec.destinations[2].host: 10.244.1.7 (api.partner.example) is in the pod CIDR of Node n1 (10.244.1.0/24), which is excluded from all routes: remove it")
-	if !plan.UsesFamily(true) {
+	if !plan.UsesFamily(inet.IPv6) {
 		t.Error("pods ask for hosts by IPv6, too")
 	}
 	if s.Routes[0].Destinations[0].CIDR.IsValid() {

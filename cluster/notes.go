@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Notes returns what may surprise the author of a route, about its address families, selectors and wildcards. Notes
@@ -14,32 +16,29 @@ func Notes(s Snapshot) []Problem {
 	for i := range s.Routes {
 		r := &s.Routes[i]
 		var blocked []string                    // the CIDRs of a family in which the route has no VIP
-		families := map[bool]bool{}             // the address families of the route's CIDRs; the key is true for IPv6
+		families := map[inet.Family]bool{}      // the address families of the route's CIDRs
 		hasFQDN, hasDefaultCIDR := false, false // a default CIDR is 0.0.0.0/0 or ::/0
 		for _, d := range r.Destinations {
 			if hasFQDN = hasFQDN || d.Host != ""; d.Host != "" {
 				continue
 			}
-			v6 := d.CIDR.Addr().Is6()
-			families[v6] = true
+			family := inet.FamilyOf(d.CIDR.Addr())
+			families[family] = true
 			hasDefaultCIDR = hasDefaultCIDR || d.isEverything()
-			if len(addrsOfFamily(v6, r.VIPs)) == 0 {
+			if len(addrsOfFamily(family, r.VIPs)) == 0 {
 				blocked = append(blocked, d.CIDR.String())
 			}
 		}
 		if len(blocked) > 0 {
-			lacks := "IPv6"
-			if r.VIP().Is6() {
-				lacks = "IPv4"
-			}
+			lacks := inet.FamilyOf(r.VIP()).Other()
 			found.add(routeObject(r.Name), "spec.destinations", FamilyBlocked,
 				"blocked for the route's pods, because the route has no %s VIP: %s; dual-stack clients fall back to the other address family at once", lacks, strings.Join(blocked, ", "))
 		}
 		// If the pods have both families and the route lists only one, say what happens to the other. found.bypass is found.add
 		// for a note about traffic that leaves without the VIP.
 		if isDualStack && len(families) == 1 && !hasFQDN {
-			has, lacks := "IPv4", "IPv6"
-			if families[true] {
+			has, lacks := inet.IPv4, inet.IPv6
+			if families[inet.IPv6] {
 				has, lacks = lacks, has
 			}
 			switch {
@@ -47,7 +46,7 @@ func Notes(s Snapshot) []Problem {
 				found.add(routeObject(r.Name), "spec.destinations", FamilyNotCovered,
 					"only %s CIDRs, but the cluster's pods also have %s: connections to a partner's %[2]s address use the node's IP; add the partner's %[2]s CIDR, which is blocked if the route has no %[2]s VIP",
 					has, lacks)
-			case len(addrsOfFamily(!families[true], r.VIPs)) == 0: // no VIP of the other family
+			case len(addrsOfFamily(lacks, r.VIPs)) == 0:
 				found.add(routeObject(r.Name), "spec.destinations", FamilyBlocked,
 					"all %s addresses imply all public %s addresses, which are blocked for the route's pods, because the route has no %[2]s VIP; dual-stack clients fall back to %[1]s at once",
 					has, lacks)

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestOnlyPodsShowWhereUnknownSendersAreHeld(t *testing.T) {
@@ -49,7 +51,7 @@ func TestOnlyPodsShowWhereUnknownSendersAreHeld(t *testing.T) {
 			if s.shown {
 				network.LinkOf = map[netip.Addr]PodLink{addrs[0]: {Interface: 5}}
 			}
-			if got := fmt.Sprint(UnknownPodRanges{}.WithOutliers(o.Update(pods, ranges("10.244.1.0/24"), network, bridges, now), false).Ranges); got != s.want {
+			if got := fmt.Sprint(UnknownPodRanges{}.WithOutliers(o.Update(pods, ranges("10.244.1.0/24"), network, bridges, now), inet.IPv4).Ranges); got != s.want {
 				t.Errorf("%s, step %d: the node holds %s, want %s", c.name, i, got, s.want)
 			}
 		}

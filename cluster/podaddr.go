@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // This file is the step of Build that decides which pod each IP address belongs to, and so which routes apply to the address.
@@ -177,7 +179,9 @@ func assignAddrs(plan *Plan, s *selection, addrs []podAddr, nodes map[string]*No
 				plan.Routes[r].Pods++
 			}
 		}
-		hasVIP := func(route int) bool { return len(addrsOfFamily(first.addr.Is6(), plan.Routes[route].VIPs)) > 0 }
+		hasVIP := func(route int) bool {
+			return len(addrsOfFamily(inet.FamilyOf(first.addr), plan.Routes[route].VIPs)) > 0
+		}
 		if !tunnelEnd.IsValid() && slices.ContainsFunc(routes, hasVIP) { // a family without a VIP needs no tunnel
 			s.reportNoTunnelEnd(first, nodes)
 		}

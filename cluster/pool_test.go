@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func poolOf(first string, n int) (r PlannedRoute) {
@@ -62,7 +64,7 @@ func TestANodeClassifiesAPodByItsOwnVIP(t *testing.T) {
 	for i := range 20 {
 		plan.Pods = append(plan.Pods, PlannedPod{Addr: netip.AddrFrom4([4]byte{10, 244, 1, byte(i)}), Namespace: "shop", Name: fmt.Sprint("web-", i), Routes: shared})
 	}
-	chosen := plan.Of(false).WithChosenVIPs()
+	chosen := plan.Of(inet.IPv4).WithChosenVIPs()
 	for _, pod := range chosen.Pods {
 		var got []string
 		for _, r := range pod.Routes {

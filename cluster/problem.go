@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Problem is something that keeps part of the configuration from taking effect. It names the object and the remedy. The
@@ -52,7 +54,9 @@ func (p Problem) WithFix(fix string) Problem {
 func (p Problem) Harming(vip netip.Addr) Problem { return p.harming(p.Harm.Fault.Of(vip).To) }
 
 // HarmingFamily limits the harm of the problem's fault to the VIPs of one address family.
-func (p Problem) HarmingFamily(v6 bool) Problem { return p.harming(p.Harm.Fault.OfFamily(v6).To) }
+func (p Problem) HarmingFamily(family inet.Family) Problem {
+	return p.harming(p.Harm.Fault.OfFamily(family).To)
+}
 
 func (p Problem) harming(vips netip.Prefix) Problem {
 	if p.Harm.Fault != 0 {

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -24,7 +25,7 @@ func (n NodeView) routelessSenders() (from Senders) {
 		from.Pods = append(from.Pods, n.Plan.WithRoutes(func(r *PlannedRoute) bool { return r.AwaitsAddrs }).PodAddrs()...)
 		from.UnknownIn = n.PodRanges.Ranges
 	}
-	from.Pods = addrsOfFamily(n.IPv6, SortedAddrs(from.Pods))
+	from.Pods = addrsOfFamily(n.Family, SortedAddrs(from.Pods))
 	return from
 }
 
@@ -57,7 +58,7 @@ func RoutelessPods(pods []Pod, buildProblems []Problem) (routeless []*Pod) {
 // outsideCluster returns the destinations of a hold on all addresses except the cluster's own.
 func (n NodeView) outsideCluster() netfilter.Classifier {
 	everything := netip.PrefixFrom(netip.IPv4Unspecified(), 0)
-	if n.IPv6 {
+	if n.Family == inet.IPv6 {
 		everything = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 	}
 	// Skip a pod CIDR that is the CNI's whole pool, because the pool may contain partners. InternalRanges has the pool too, but
@@ -65,6 +66,6 @@ func (n NodeView) outsideCluster() netfilter.Classifier {
 	ownPodCIDRs := filter(n.PodRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(n.PodPool, *p) })
 	own := reservedRanges(nodesOf(n.Nodes, new(problems)), nil, n.PodRanges.Known, slices.Concat(n.InternalRanges(), ownPodCIDRs))
 	return netfilter.Classifier{
-		DefaultTargets: []netfilter.Target{{CIDR: everything, Value: Matched}}, Except: ofFamily(n.IPv6, own.prefixes(), (*netip.Prefix).Addr),
+		DefaultTargets: []netfilter.Target{{CIDR: everything, Value: Matched}}, Except: ofFamily(n.Family, own.prefixes(), (*netip.Prefix).Addr),
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // selection finds the routes of pods. A pod has a route if two things hold:
@@ -49,7 +51,7 @@ type families struct{ v4, v6 bool }
 
 func familiesOf(r *Route) families {
 	hasHost := len(r.hosts) > 0 // a hostname may resolve to addresses of either family
-	return families{v4: hasHost || usesFamily(false, r.VIPs, r.Destinations), v6: hasHost || usesFamily(true, r.VIPs, r.Destinations)}
+	return families{v4: hasHost || usesFamily(inet.IPv4, r.VIPs, r.Destinations), v6: hasHost || usesFamily(inet.IPv6, r.VIPs, r.Destinations)}
 }
 
 type namespace struct {

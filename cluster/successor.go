@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"slices"
 	"sort"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // A gateway's conntrack entry carries the ID of the route that allowed the connection. If that route is deleted, for example in
@@ -46,7 +48,7 @@ func (p Plan) RouteFrom(from netip.Addr, packet Packet) (pod PlannedPod, route P
 	var narrowed Plan
 	var sender PlannedPod
 	for n, r := range p.Pods[i].Routes {
-		narrowedRoute := p.Routes[r].Pool(from.Is6()) // a copy with only the VIPs of that family
+		narrowedRoute := p.Routes[r].Pool(inet.FamilyOf(from)) // a copy with only the VIPs of that family
 		narrowedRoute.Destinations = nil
 		for _, d := range p.Routes[r].Destinations {
 			if d.Matches(packet.Dst, packet.Protocol, packet.Port) {

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // UnknownPodRanges describes the addresses in a node's pod CIDRs that belong to no known pod, such as one that has just
@@ -31,11 +33,11 @@ const MaxCountedNamespaces = 20
 // NewUnknownPodRanges returns the UnknownPodRanges of one node and address family; pods are the pods on that node. ranges are
 // pod CIDRs that the caller knows, as from --pod-cidr. If any is of this family, they are used instead of the Node object's
 // podCIDRs.
-func NewUnknownPodRanges(s Snapshot, node string, v6 bool, pods []Pod, ranges []netip.Prefix) UnknownPodRanges {
+func NewUnknownPodRanges(s Snapshot, node string, family inet.Family, pods []Pod, ranges []netip.Prefix) UnknownPodRanges {
 	var h UnknownPodRanges
 	take := func(ranges []netip.Prefix) {
 		for _, r := range ranges {
-			if r.Addr().Is6() == v6 {
+			if family.Has(r.Addr()) {
 				h.Ranges = append(h.Ranges, r.Masked())
 			}
 		}
@@ -47,21 +49,21 @@ func NewUnknownPodRanges(s Snapshot, node string, v6 bool, pods []Pod, ranges []
 		}
 	}
 	h.Ranges = normalize(h.Ranges)
-	h.Known = addrsOfFamily(v6, SortedAddrs(AddrsOf(pods)))
-	h.CountedNamespaces = largestNamespaces(v6, pods)
+	h.Known = addrsOfFamily(family, SortedAddrs(AddrsOf(pods)))
+	h.CountedNamespaces = largestNamespaces(family, pods)
 	return h
 }
 
 // WithKnown returns h with the addresses of one family added to Known.
-func (h UnknownPodRanges) WithKnown(addrs []netip.Addr, v6 bool) UnknownPodRanges {
+func (h UnknownPodRanges) WithKnown(addrs []netip.Addr, family inet.Family) UnknownPodRanges {
 	if len(addrs) > 0 {
-		h.Known = SortedAddrs(slices.Concat(h.Known, addrsOfFamily(v6, addrs)))
+		h.Known = SortedAddrs(slices.Concat(h.Known, addrsOfFamily(family, addrs)))
 	}
 	return h
 }
 
 // largestNamespaces returns the MaxCountedNamespaces namespaces with the most addresses, sorted by name.
-func largestNamespaces(v6 bool, pods []Pod) []NamespaceAddrs {
+func largestNamespaces(family inet.Family, pods []Pod) []NamespaceAddrs {
 	of := map[string][]netip.Addr{}
 	for len(pods) > 0 { // the pods of a namespace are often adjacent
 		n := 1
@@ -75,7 +77,7 @@ func largestNamespaces(v6 bool, pods []Pod) []NamespaceAddrs {
 	}
 	all := make([]NamespaceAddrs, 0, len(of))
 	for namespace, addrs := range of {
-		if addrs = addrsOfFamily(v6, SortedAddrs(addrs)); len(addrs) > 0 {
+		if addrs = addrsOfFamily(family, SortedAddrs(addrs)); len(addrs) > 0 {
 			all = append(all, NamespaceAddrs{namespace, addrs})
 		}
 	}
@@ -89,8 +91,8 @@ func largestNamespaces(v6 bool, pods []Pod) []NamespaceAddrs {
 
 // Problems reports pods whose addresses are outside the node's pod CIDRs. The node cannot drop the packets of an unknown pod at
 // such an address. Only the CNI plugin then keeps a new pod's first packets from leaving with the node's IP.
-func (h UnknownPodRanges) Problems(routes []Route, node string, v6 bool) []Problem {
-	if !slices.ContainsFunc(routes, func(r Route) bool { return !r.FailOpen && usesFamily(v6, r.VIPs, r.Destinations) }) {
+func (h UnknownPodRanges) Problems(routes []Route, node string, family inet.Family) []Problem {
+	if !slices.ContainsFunc(routes, func(r Route) bool { return !r.FailOpen && usesFamily(family, r.VIPs, r.Destinations) }) {
 		return nil
 	}
 	var found problems

@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestNewHold(t *testing.T) {
@@ -46,8 +48,8 @@ func TestNewHold(t *testing.T) {
 		{name: "every route fails open", view: open, pods: pods, ranges: "[]"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := NewUnknownPodRanges(c.view, "n1", false, c.pods, c.given)
-			found := h.Problems(c.view.Routes, "n1", false)
+			h := NewUnknownPodRanges(c.view, "n1", inet.IPv4, c.pods, c.given)
+			found := h.Problems(c.view.Routes, "n1", inet.IPv4)
 			if got := fmt.Sprint(h.Ranges); got != c.ranges {
 				t.Errorf("ranges %s, want %s", got, c.ranges)
 			}
@@ -89,7 +91,7 @@ func TestTheNamespacesToldOfAreCapped(t *testing.T) {
 	}
 	add("many", 2)
 	pods = append(pods, Pod{Namespace: "kube-system", HostNetwork: true, Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}})
-	h := NewUnknownPodRanges(Snapshot{}, "n1", false, pods, nil)
+	h := NewUnknownPodRanges(Snapshot{}, "n1", inet.IPv4, pods, nil)
 	if len(h.CountedNamespaces) != MaxCountedNamespaces || h.CountedNamespaces[0].Namespace != "few-00" {
 		t.Fatalf("%d namespaces are told of, from %v on; want %d from few-00 on", len(h.CountedNamespaces), h.CountedNamespaces, MaxCountedNamespaces)
 	}

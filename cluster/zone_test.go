@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"testing"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestPodsChooseAmongTheVIPsOfTheirZone(t *testing.T) {
@@ -23,7 +25,7 @@ func TestPodsChooseAmongTheVIPsOfTheirZone(t *testing.T) {
 		}
 	}
 	plan, _ := Build(view, nil)
-	chosen, got := plan.Of(false).WithChosenVIPs(), map[string][]netip.Addr{}
+	chosen, got := plan.Of(inet.IPv4).WithChosenVIPs(), map[string][]netip.Addr{}
 	for _, pod := range chosen.Pods {
 		vip := chosen.Routes[pod.Routes[0]].VIP()
 		got[pod.Node] = append(got[pod.Node], vip)

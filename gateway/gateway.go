@@ -39,6 +39,7 @@ import (
 	"github.com/sallyport/sallyport/host/status/conditions"
 	"github.com/sallyport/sallyport/host/view"
 	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/snat"
@@ -149,7 +150,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 		return nil, err
 	}
 	r.cfg = cfg
-	a := &applier{Gateway: r, familyHasRules: map[bool]bool{}, dnatPods: map[netip.Addr]map[netip.Addr]netip.Addr{}}
+	a := &applier{Gateway: r, familyHasRules: map[inet.Family]bool{}, dnatPods: map[netip.Addr]map[netip.Addr]netip.Addr{}}
 	a.alive = alive.New(cfg.SNAT, log)
 	r.loop = reconcile.New("gateway", log, a.reconcile)
 	r.loop.RateLimited = true
@@ -189,7 +190,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 		PolicyRoutes: cfg.policyRoutes, Blocks: cfg.blocks(), Mask: cfg.SNAT.Tunnel.Marks.Mask,
 		Election: r, Members: r.gossip.Members, OnLag: metrics.ReplicationObserver(), Recorder: cfg.Audit, OnUnplannedPod: r.keepPod,
 		OnAnswered: r.partners.Answered, OnReplicated: r.partners.Replicated,
-		TunnelEndpoint: func(v6 bool) netip.Addr { return r.env.TunnelEndpoint(v6) },
+		TunnelEndpoint: func(family inet.Family) netip.Addr { return r.env.TunnelEndpoint(family) },
 	}, log); err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -34,7 +35,7 @@ func (c *Config) resolveAnchors(host *layer2.Host) error {
 		// nor CIDRs in which to find an anchor, use the interface of the default route.
 		if v.Cloud && v.Uplink == "" && v.AnchorRanges == nil {
 			c.VIPs[i].DefaultUplink = true
-			_, c.VIPs[i].Uplink, _ = uplink.Default(&netlink.Handle{}, v.Addr.Is6(), "")
+			_, c.VIPs[i].Uplink, _ = uplink.Default(&netlink.Handle{}, inet.FamilyOf(v.Addr), "")
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -18,7 +19,7 @@ func TestAnAnchorStandsForItsVIPOnThePartnersSide(t *testing.T) {
 	cfg := Config{Tunnel: tunnel.DefaultConfig(), Zone: 7, NodePorts: nf.Ports{First: 30000, Last: 32767}}
 	cfg.Crowded = []Crowded{{VIP: vip, To: Destination{Addr: netip.MustParseAddr("203.0.113.5"), Port: 443, Protocol: 6}, Percent: 50}}
 	plan := calledBack()
-	table := Table(cfg, false, plan, policyRoutes)
+	table := Table(cfg, inet.IPv4, plan, policyRoutes)
 	if err := table.Validate(); err != nil {
 		t.Error(err)
 	}

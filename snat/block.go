@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -24,7 +25,7 @@ type blockRules struct {
 func egressMap(vip netip.Addr) string { return "egress-" + vip.String() }
 
 // blockRulesOf builds the blockRules of one address family. vips has each VIP with its fwmark. replyMark is for replies.
-func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute, replyMark nf.Masked) (b blockRules) {
+func blockRulesOf(cfg Config, family inet.Family, plan cluster.Plan, vips []tunnel.PolicyRoute, replyMark nf.Masked) (b blockRules) {
 	for _, v := range vips {
 		block, has := plan.Blocks[v.VIP]
 		if !has {
@@ -59,7 +60,7 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 	// addresses by mistake (NotInBlocks), and packets to those are left alone.
 	var clusterParts []nf.Rule
 	for _, p := range plan.NotInBlocks {
-		if p.Addr().Is6() == v6 {
+		if family.Has(p.Addr()) {
 			clusterParts = append(clusterParts, nf.Rule{Match: nf.Match{DstNet: p}, Action: nf.Return{}, Why: "the cluster uses this part of a block"})
 		}
 	}
@@ -68,7 +69,7 @@ func blockRulesOf(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRo
 		// Drop the packets that belong to no connection. A block's addresses are not local, so the host would otherwise send
 		// them back to the router.
 		{Name: "block-unmatched", Rules: []nf.Rule{
-			{Match: nf.Match{Protocol: nf.ICMP(v6)}, Action: nf.Drop{}, Why: "the gateway reads solicitations and the replies to its pings from packet sockets"},
+			{Match: nf.Match{Protocol: nf.ICMP(family)}, Action: nf.Drop{}, Why: "the gateway reads solicitations and the replies to its pings from packet sockets"},
 			{Count: RefusedUnmatched, Action: nf.Drop{}},
 		}},
 	}

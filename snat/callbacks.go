@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -47,7 +48,7 @@ type callbacks struct {
 //     node learns which VIP the connection belongs to.
 //   - After that they have the "reply mark", like the partners' replies in outbound connections, and are routed to the pod as
 //     those are. So a connection survives when its pod is not ready for a moment.
-func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]uint32, countByRoute nf.Action) (c callbacks) {
+func callbacksOf(cfg Config, family inet.Family, plan cluster.Plan, marks map[netip.Addr]uint32, countByRoute nf.Action) (c callbacks) {
 	mask, device := cfg.Tunnel.Marks.Mask, cfg.Tunnel.Device
 	// The variable toPod (not the rules c.toPod) matches the reply mark. The chain "reply" in paths.go gives that fwmark to the
 	// packets that arrive at a VIP from outside. noMark matches a mark in which Sallyport's bits are zero.
@@ -88,7 +89,7 @@ func callbacksOf(cfg Config, v6 bool, plan cluster.Plan, marks map[netip.Addr]ui
 	}
 	c.toPod = []nf.Rule{
 		{Match: nf.Match{In: device, NotMark: &noMark, DstSet: endpointPods}, Action: nf.Return{}, Why: "a callback on its way to a pod, not egress traffic"},
-		{Match: nf.Match{In: device, NotMark: &noMark, Protocol: nf.ICMP(v6), DstLocal: true}, Action: nf.Return{}, Why: "the holder's probe for callback support on this node"},
+		{Match: nf.Match{In: device, NotMark: &noMark, Protocol: nf.ICMP(family), DstLocal: true}, Action: nf.Return{}, Why: "the holder's probe for callback support on this node"},
 	}
 	c.atVIP = []nf.Rule{
 		// A new connection to a callback's port goes to callChain, which checks the caller.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -14,7 +15,7 @@ import (
 //
 // An outside host also lacks the CNI's routes to the pods. So its ICMP errors, such as "fragmentation needed", can reach a pod
 // only through the tunnel.
-func OutsideChains(cfg Config, v6 bool) []nf.Chain {
+func OutsideChains(cfg Config, family inet.Family) []nf.Chain {
 	if !slices.ContainsFunc(cfg.Nodes, func(n cluster.Node) bool { return n.Outside && n.Name == cfg.Node }) {
 		return nil
 	}
@@ -24,7 +25,7 @@ func OutsideChains(cfg Config, v6 bool) []nf.Chain {
 			{Match: nf.Match{In: cfg.Tunnel.Device, Mark: &noMark}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "this host has no pods, so the tunnel ends only at a VIP"},
 		}},
 		{Name: "outside-errors", Hook: nf.OutputRoute, Rules: []nf.Rule{
-			{Match: nf.Match{Protocol: nf.ICMP(v6), Zone: cfg.Zone, DstSet: podSet}, Action: nf.SetMark(cfg.ReplyMark()), Why: "send ICMP errors to pods through the tunnel"},
+			{Match: nf.Match{Protocol: nf.ICMP(family), Zone: cfg.Zone, DstSet: podSet}, Action: nf.SetMark(cfg.ReplyMark()), Why: "send ICMP errors to pods through the tunnel"},
 		}},
 	}
 }

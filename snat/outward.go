@@ -2,13 +2,14 @@ package snat
 
 import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // outwardChains is for a gateway with several networks, where a VIP can have its own routing table for packets to partners
 // (tunnel.Config.OutwardTable). The VIP's fwmark selects that table. The returned chains set the fwmark before routing, and clear
 // it afterwards. The packet must not keep it, because to an agent on this host the same fwmark means "send into the tunnel".
-func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.Chain) {
+func outwardChains(cfg Config, family inet.Family, vips []tunnel.PolicyRoute) (chains []nf.Chain) {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	// errorBit is one more fwmark bit, for the gateway's own ICMP errors to a partner. With only the VIP's fwmark, they would
 	// match the ip rule of an agent on this host, and enter the tunnel.
@@ -48,7 +49,7 @@ func outwardChains(cfg Config, v6 bool, vips []tunnel.PolicyRoute) (chains []nf.
 		// too large for the tunnel. An error goes to the partner if it travels in the reply direction of an inbound (DNATed)
 		// connection, or in the original direction of an outbound one.
 		nf.Chain{Name: "errors", Hook: nf.OutputRouteLate, Rules: []nf.Rule{
-			{Match: nf.Match{Protocol: nf.ICMP(v6), Zone: cfg.Zone}, Action: nf.Goto{Chain: "error"}},
+			{Match: nf.Match{Protocol: nf.ICMP(family), Zone: cfg.Zone}, Action: nf.Goto{Chain: "error"}},
 		}},
 		nf.Chain{Name: "error", Rules: []nf.Rule{
 			{Match: nf.Match{DNATed: true, Direction: nf.Reply}, Action: toPartner, Why: "about a caller's packet"},

@@ -168,7 +168,7 @@ func (b *builder) input(health []nf.Rule) nf.Chain {
 		dhcpRules(b.vips), health, b.agentPortRules.input,
 		b.withVIPs(
 			nf.Rule{Match: nf.Match{DstSet: tunnelAddrSet, Protocol: b.udp, DstPort: b.port}, Count: Arrived, Action: nf.Return{}},
-			nf.Rule{Match: nf.Match{DstSet: vipSet, Protocol: nf.ICMP(b.v6)}, Action: nf.Return{}},
+			nf.Rule{Match: nf.Match{DstSet: vipSet, Protocol: nf.ICMP(b.family)}, Action: nf.Return{}},
 			nf.Rule{Match: nf.Match{DstSet: vipSet}, Count: RefusedUnmatched, Action: nf.Drop{}},
 		),
 	)}

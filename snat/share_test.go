@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -122,7 +123,7 @@ func TestRulesOfRestrictionsAndLimits(t *testing.T) {
 		t.Fatal(err)
 	}
 	plan := tenantsPlan()
-	plain := Table(cfg, false, plan, policyRoutes)
+	plain := Table(cfg, inet.IPv4, plan, policyRoutes)
 	plan.Routes[0].Limits.Megabits = 30
 	cfg.EverRestricted = true
 	cfg.Restrictions = []Restriction{
@@ -130,13 +131,13 @@ func TestRulesOfRestrictionsAndLimits(t *testing.T) {
 		{Pod: podOf(&plan.Pods[0]), Resource: Resource{VIP: sharedVIP, To: sharedAPI}},
 		{Pod: podOf(&plan.Pods[1]), Route: "batch"},
 	}
-	table := Table(cfg, false, plan, policyRoutes)
+	table := Table(cfg, inet.IPv4, plan, policyRoutes)
 	if err := table.Validate(); err != nil {
 		t.Error(err)
 	}
 	golden(t, "testdata/restrictions.txt", nf.Table{Name: TableName, Sets: table.Sets[len(plain.Sets):], Chains: table.Chains[len(plain.Chains):]}.Listing())
 	cfg.WithoutRates = true
-	if listing := Table(cfg, false, plan, policyRoutes).Listing(); strings.Contains(listing, "above") || !strings.Contains(listing, "count "+RefusedShare) {
+	if listing := Table(cfg, inet.IPv4, plan, policyRoutes).Listing(); strings.Contains(listing, "above") || !strings.Contains(listing, "count "+RefusedShare) {
 		t.Errorf("a kernel without rates gets these rules:\n%s", listing)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -93,7 +94,11 @@ func TestTable(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		table := Table(Config{Tunnel: tunnel.DefaultConfig(), Zone: 7, NodePorts: c.nodePorts}, slices.Equal(c.plan.VIPs, six().VIPs), c.plan, policyRoutes)
+		family := inet.IPv4
+		if slices.Equal(c.plan.VIPs, six().VIPs) {
+			family = inet.IPv6
+		}
+		table := Table(Config{Tunnel: tunnel.DefaultConfig(), Zone: 7, NodePorts: c.nodePorts}, family, c.plan, policyRoutes)
 		if err := table.Validate(); err != nil {
 			t.Errorf("%s: %v", c.file, err)
 		}
@@ -159,7 +164,7 @@ func TestNoPlanChangesAChainThatSetsTheZone(t *testing.T) {
 		t.Fatal(err)
 	}
 	settingTheZone := func(plan cluster.Plan) []nf.Chain {
-		return slices.DeleteFunc(Table(cfg, false, plan, policyRoutes).Chains, func(c nf.Chain) bool {
+		return slices.DeleteFunc(Table(cfg, inet.IPv4, plan, policyRoutes).Chains, func(c nf.Chain) bool {
 			return !slices.ContainsFunc(c.Rules, func(r nf.Rule) bool { _, is := r.Action.(nf.Zone); return is })
 		})
 	}

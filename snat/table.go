@@ -7,6 +7,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/rootonly"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -14,11 +15,11 @@ import (
 // the gateway may hold, each with its mark: the value that identifies the VIP in a packet's fwmark and a connection's ct mark.
 //
 // A packet costs the same however many VIPs there are: no chain on its path has a rule per VIP.
-func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf.Table {
+func Table(cfg Config, family inet.Family, plan cluster.Plan, vips []tunnel.PolicyRoute) nf.Table {
 	// In a cloud, the kernel may see only a private address that the cloud maps to the VIP (an anchor). The rules for callbacks
 	// (inbound connections to a VIP) and for destinations that are short of source ports must use that address.
 	plan.Callbacks, cfg.Crowded = atAnchors(vips, plan.Callbacks, cfg.Crowded)
-	b := newBuilder(cfg, v6, plan, vips)
+	b := newBuilder(cfg, family, plan, vips)
 
 	var vipChains []nf.Chain
 	var sockets []nf.SocketSet
@@ -41,7 +42,7 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 	restrictions, restrictionSets := restrictionChains(cfg, plan, b.marks, b.noMark, b.replyMark)
 
 	t := nf.Table{
-		Name: TableName, IPv6: v6, VIPs: b.tunnelAddrs,
+		Name: TableName, Family: family, VIPs: b.tunnelAddrs,
 		Sets: append([]nf.Set{
 			{Name: peers, Addrs: plan.Peers}, {Name: vipSet, Addrs: cluster.SortedAddrs(b.addrs)}, {Name: tunnelAddrSet, Addrs: cluster.SortedAddrs(b.tunnelAddrs)},
 		}, slices.Concat(senderSets, b.callbackRules.sets, b.blocks.sets, restrictionSets)...),
@@ -59,12 +60,12 @@ func Table(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) nf
 			[]nf.Chain{{Name: countRoute.Chain, Rules: []nf.Rule{{Action: b.countByRoute}, {Match: nf.Match{Protocol: b.tcp}, Action: nf.ReportEnd{}}}}},
 			b.replies(),
 			b.callbackRules.chains, b.agentPortRules.chains, b.blocks.chains, vipChains, ownAddressChains, b.closedPorts.chains,
-			outwardChains(cfg, v6, vips), restrictions, bandwidthChains(cfg, plan, b.marks),
+			outwardChains(cfg, family, vips), restrictions, bandwidthChains(cfg, plan, b.marks),
 		),
 	}
 	rootonly.Config{
 		TunnelPort: b.port, HolderAPIPort: cfg.NamesPort, NodeSet: peers, Except: dhcpClientRules(vips),
-		EgressIPs: append(rootonly.FromBlocks(plan.Blocks, v6), nf.Match{SrcSet: vipSet}),
+		EgressIPs: append(rootonly.FromBlocks(plan.Blocks, family), nf.Match{SrcSet: vipSet}),
 	}.AddTo(&t)
 	return t
 }
@@ -74,10 +75,10 @@ var countRoute = nf.Goto{Chain: "count-route"}
 
 // builder has the values that the chains of one table share. Its methods in paths.go build the main chains.
 type builder struct {
-	cfg  Config
-	v6   bool
-	plan cluster.Plan
-	vips []tunnel.PolicyRoute
+	cfg    Config
+	family inet.Family
+	plan   cluster.Plan
+	vips   []tunnel.PolicyRoute
 
 	device             string    // the tunnel's
 	port               uint16    // the tunnel's UDP port
@@ -99,9 +100,9 @@ type builder struct {
 	closedPorts    unmatchedRules // keep a VIP's other ports from the host's DNAT rules
 }
 
-func newBuilder(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRoute) *builder {
+func newBuilder(cfg Config, family inet.Family, plan cluster.Plan, vips []tunnel.PolicyRoute) *builder {
 	b := &builder{
-		cfg: cfg, v6: v6, plan: plan, vips: vips, device: cfg.Tunnel.Device, port: cfg.Tunnel.Port,
+		cfg: cfg, family: family, plan: plan, vips: vips, device: cfg.Tunnel.Device, port: cfg.Tunnel.Port,
 		noMark: nf.Masked{Mask: cfg.Tunnel.Marks.Mask}, replyMark: cfg.ReplyMark(), tcp: nf.Protocols{"tcp"}, udp: nf.Protocols{"udp"},
 		marks: map[netip.Addr]uint32{}, countByRoute: nf.CountConnMark{Mask: RouteMask, Names: map[uint32]string{}},
 		toCheckSender: nf.GotoByDestination{}, toAdmit: map[uint32]string{}, toSNAT: map[uint32]string{},
@@ -115,8 +116,8 @@ func newBuilder(cfg Config, v6 bool, plan cluster.Plan, vips []tunnel.PolicyRout
 		b.addrs, b.tunnelAddrs = append(b.addrs, v.VIP, v.Source()), append(b.tunnelAddrs, v.Inside)
 		b.toCheckSender[v.Inside], b.toAdmit[v.Mark], b.toSNAT[v.Mark] = outerOf+vip, "from-"+vip, "as-"+vip
 	}
-	b.callbackRules, b.agentPortRules = callbacksOf(cfg, v6, plan, b.marks, b.countByRoute), nameRulesOf(cfg, plan)
-	b.blocks, b.closedPorts = blockRulesOf(cfg, v6, plan, vips, b.replyMark), unmatchedRulesOf(cfg, v6, plan.Blocks, vips)
+	b.callbackRules, b.agentPortRules = callbacksOf(cfg, family, plan, b.marks, b.countByRoute), nameRulesOf(cfg, plan)
+	b.blocks, b.closedPorts = blockRulesOf(cfg, family, plan, vips, b.replyMark), unmatchedRulesOf(cfg, family, plan.Blocks, vips)
 	return b
 }
 

@@ -3,6 +3,7 @@ package snat
 import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -24,15 +25,15 @@ type unmatchedRules struct {
 }
 
 // unmatchedRulesOf returns the rules of one address family. blocks has each VIP's CIDR of further egress IPs, if it has one.
-func unmatchedRulesOf(cfg Config, v6 bool, blocks cluster.Blocks, vips []tunnel.PolicyRoute) (c unmatchedRules) {
+func unmatchedRulesOf(cfg Config, family inet.Family, blocks cluster.Blocks, vips []tunnel.PolicyRoute) (c unmatchedRules) {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask}
 	replyMark := cfg.ReplyMark()
 	// The chain unmatched drops everything except pings, ICMP that starts no connection, and a load balancer's health checks. Those
 	// packets are no replies to pods, so the first rule clears the fwmark that routes replies into the tunnel.
 	rules := []nf.Rule{
 		{Action: nf.SetMark(noMark)},
-		{Match: nf.Match{Protocol: nf.ICMP(v6), State: nf.New}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "pings are untracked, so this is another request"},
-		{Match: nf.Match{Protocol: nf.ICMP(v6)}, Action: nf.Return{}},
+		{Match: nf.Match{Protocol: nf.ICMP(family), State: nf.New}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "pings are untracked, so this is another request"},
+		{Match: nf.Match{Protocol: nf.ICMP(family)}, Action: nf.Return{}},
 	}
 	if cfg.HealthPort != 0 {
 		rules = append(rules, nf.Rule{Match: nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: cfg.HealthPort}, Action: nf.Return{}})

@@ -24,6 +24,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel/prohibit"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/host/apply"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -158,7 +159,7 @@ func (d *Plane) NeedsIPv6(snap cluster.Snapshot, pods []cluster.Pod) bool {
 	if !d.bpfLoaded {
 		return false
 	}
-	unknownPodRanges := cluster.NewUnknownPodRanges(snap, d.cfg.Node, true, pods, d.cfg.PodRanges)
+	unknownPodRanges := cluster.NewUnknownPodRanges(snap, d.cfg.Node, inet.IPv6, pods, d.cfg.PodRanges)
 	return len(unknownPodRanges.Ranges)+len(unknownPodRanges.Known) > 0
 }
 
@@ -207,12 +208,12 @@ func (d *Plane) setBlockingRoutes(ctx context.Context, routes *vxlan.Applier, fa
 		return nil
 	}
 	var errs []error
-	for v6, w := range map[bool]*apply.Wanted{false: families.Four, true: families.Six} {
+	for family, w := range map[inet.Family]*apply.Wanted{inet.IPv4: families.Four, inet.IPv6: families.Six} {
 		var sources, destinations []netip.Prefix
 		if w != nil {
 			sources, destinations = w.Node.BlockedCIDRs()
 		}
-		plan, err := prohibit.CiliumBypassPlan(d.cfg.Tunnel, v6, sources, destinations)
+		plan, err := prohibit.CiliumBypassPlan(d.cfg.Tunnel, family, sources, destinations)
 		if err == nil {
 			err = routes.ApplyRoutes(ctx, plan)
 		}

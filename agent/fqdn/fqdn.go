@@ -27,6 +27,7 @@ import (
 	"github.com/sallyport/sallyport/host/holderapi"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/escape"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
@@ -68,13 +69,13 @@ type Service struct {
 	mu                 sync.Mutex
 	routes             []cluster.PlannedRoute
 	clients            map[netip.Addr]*holderapi.Client
-	queueTableMayExist map[bool]bool // by family (true: IPv6), for the table with the NFQUEUE rule; no key: unknown
+	queueTableMayExist map[inet.Family]bool // by family, for the table with the NFQUEUE rule; no key: unknown
 	tableErr           error
 }
 
 // New returns a Service with the names that an earlier agent has saved.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, Store: store.New(cfg.Store), firstHostname: make(chan struct{}), clients: map[netip.Addr]*holderapi.Client{}, queueTableMayExist: map[bool]bool{}}
+	s := &Service{cfg: cfg, Store: store.New(cfg.Store), firstHostname: make(chan struct{}), clients: map[netip.Addr]*holderapi.Client{}, queueTableMayExist: map[inet.Family]bool{}}
 	s.bypass.markOf = cfg.MarkOf
 	s.bypass.firstPod = make(chan struct{}, 1)
 	s.inspector = inspector.New(s, s.Changed)
@@ -136,12 +137,12 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 	s.tableErr = nil
 	// Install the table with the NFQUEUE rule in each address family that needs it. Remove it in the others, unless it is known
 	// to be gone.
-	for v6, family := range map[bool]*apply.Wanted{false: families.Four, true: families.Six} {
-		if hasHostnames && family != nil {
-			s.tableErr, s.queueTableMayExist[v6] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, v6, &s.listener.Queue)), true
-		} else if mayExist, known := s.queueTableMayExist[v6]; mayExist || !known {
+	for family, wanted := range map[inet.Family]*apply.Wanted{inet.IPv4: families.Four, inet.IPv6: families.Six} {
+		if hasHostnames && wanted != nil {
+			s.tableErr, s.queueTableMayExist[family] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, family, &s.listener.Queue)), true
+		} else if mayExist, known := s.queueTableMayExist[family]; mayExist || !known {
 			// A nil queue removes the table. If that fails, the table may still exist, and the next apply tries again.
-			s.queueTableMayExist[v6] = nft.KeepQueue(s.cfg.Tables, v6, nil) != nil
+			s.queueTableMayExist[family] = nft.KeepQueue(s.cfg.Tables, family, nil) != nil
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
@@ -84,7 +85,7 @@ func (r *Reporter) sendHello(ctx context.Context, vip netip.Addr, hello holderap
 
 func (r *Reporter) hello(plan cluster.Plan) holderapi.Hello {
 	// Leave out the VIPs of an address family whose rules could not be installed.
-	vips := slices.DeleteFunc(slices.Clone(plan.VIPs), func(vip netip.Addr) bool { return r.RulesError(vip.Is6()) != nil })
+	vips := slices.DeleteFunc(slices.Clone(plan.VIPs), func(vip netip.Addr) bool { return r.RulesError(inet.FamilyOf(vip)) != nil })
 	problems := slices.SortedStableFunc(slices.Values(cluster.SortProblems(r.Problems())), cluster.ByUrgency)
 	problems = problems[:min(len(problems), holderapi.MostProblems)]
 	return holderapi.Hello{VIPs: vips, Blocks: plan.Blocks, Stopped: r.stoppedVIPs(plan), Problems: problems}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Reporter sends the reports of one node.
@@ -22,7 +23,7 @@ type Reporter struct {
 	// Plan returns the routes and pods that the agent's rules implement. It is empty while the rules are not in the kernel.
 	Plan func() cluster.Plan
 	// RulesError returns why an address family's rules do not work, or nil.
-	RulesError func(v6 bool) error
+	RulesError func(family inet.Family) error
 	// Outages returns the node's faults that drop its pods' traffic.
 	Outages func() []cluster.Outage
 	// Problems returns the node's problems with routes.

@@ -25,6 +25,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack/prompt"
 	"github.com/sallyport/sallyport/datapath/steer/nodeprobe"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
@@ -86,8 +87,8 @@ func (p *Prompter) Run(ctx context.Context) error {
 	}
 	var listeners sync.WaitGroup
 	defer listeners.Wait()
-	for _, v6 := range []bool{false, true} {
-		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return nodeprobe.Notices(ctx, v6, onNotice, onTicket) })
+	for _, family := range inet.Families {
+		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return nodeprobe.Notices(ctx, family, onNotice, onTicket) })
 		listener.Failure = rounds.Failure
 		listeners.Go(func() { _ = listener.RunNow(ctx) })
 	}

@@ -36,6 +36,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/hostfirewall"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/vip/fence"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -111,14 +112,14 @@ func (r *Remover) hasLeftovers() (bool, error) {
 // emptyPlans returns the plans that remove a gateway's routing tables and their ip rules.
 func (r *Remover) emptyPlans() (plans []tunnel.Plan) {
 	toPods := r.Tunnel.GatewayPlan(netip.Addr{}, nil)
-	for _, v6 := range []bool{false, true} {
+	for _, family := range inet.Families {
 		if r.Tunnel.CheckOutwardRoom() == nil { // otherwise the gateway cannot have had tables for packets to partners
-			plans = append(plans, r.Tunnel.Outward(v6, nil)) // each VIP's table for packets to partners
+			plans = append(plans, r.Tunnel.Outward(family, nil)) // each VIP's table for packets to partners
 		}
 		plans = append(plans,
-			tunnel.OneTable(v6, r.Tunnel.TableBase), // the table for packets to partners that all VIPs share
+			tunnel.OneTable(family, r.Tunnel.TableBase), // the table for packets to partners that all VIPs share
 			// The tables for packets to pods, which end just before a table of the agent's (ProhibitTable).
-			tunnel.Plan{IPv6: v6, FirstTable: toPods.FirstTable, LastTable: r.Tunnel.ProhibitTable() - 1},
+			tunnel.Plan{Family: family, FirstTable: toPods.FirstTable, LastTable: r.Tunnel.ProhibitTable() - 1},
 		)
 	}
 	return plans
@@ -157,9 +158,9 @@ func (r *Remover) removeRules(ctx context.Context) error {
 	for _, plan := range r.emptyPlans() {
 		steps = append(steps, func() error { return r.Routes.ApplyRoutes(ctx, plan) })
 	}
-	for _, v6 := range []bool{false, true} {
+	for _, family := range inet.Families {
 		// With false, Keep removes the gateway's ACCEPT rules from the host's iptables chains.
-		steps = append(steps, func() error { return hostfirewall.Accepts{Table: snat.TableName}.Keep(ctx, v6, false) })
+		steps = append(steps, func() error { return hostfirewall.Accepts{Table: snat.TableName}.Keep(ctx, family, false) })
 	}
 	return r.whileAbandoned(steps...)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
@@ -57,7 +58,7 @@ func tableOf(bindings map[netip.Addr]binding, ports []int, allBut bool) *wire.Tr
 	for _, f := range families {
 		var addrs, pairs []wire.Element
 		for a, bound := range bindings {
-			if wire.IP(a.Is6()) == f {
+			if wire.IP(inet.FamilyOf(a)) == f {
 				addrs = append(addrs, wire.Element{Key: wire.Addr(a)})
 				pairs = append(pairs, wire.Element{Key: wire.Addr(a) + wire.IndexKey(bound.port), Comment: bound.pod})
 			}

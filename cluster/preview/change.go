@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -94,12 +95,12 @@ type comparison struct {
 }
 
 // changes returns the changes of one pod in one address family, sorted by address.
-func (c comparison) changes(before, after pod, v6 bool) []Change {
-	old, next := c.before.ownRules(before, v6), c.after.ownRules(after, v6)
-	key := fmt.Sprint(v6, outcomesOf(old), outcomesOf(next))
+func (c comparison) changes(before, after pod, family inet.Family) []Change {
+	old, next := c.before.ownRules(before, family), c.after.ownRules(after, family)
+	key := fmt.Sprint(family, outcomesOf(old), outcomesOf(next))
 	changes, known := c.known[key]
 	if !known {
-		changes = c.differences(tableOf(append(old, c.before.exclusive[v6]...)), tableOf(append(next, c.after.exclusive[v6]...)), v6)
+		changes = c.differences(tableOf(append(old, c.before.exclusive[family]...)), tableOf(append(next, c.after.exclusive[family]...)), family)
 		c.known[key] = changes
 	}
 	return changes
@@ -113,7 +114,7 @@ func outcomesOf(rules []rule) (outcomes []Outcome) {
 }
 
 // differences cuts the addresses into ranges in which neither table changes, and compares the tables in each.
-func (c comparison) differences(before, after table, v6 bool) (all []Change) {
+func (c comparison) differences(before, after table, family inet.Family) (all []Change) {
 	var starts []netip.Addr
 	var end netip.Addr
 	for _, b := range slices.Concat(before.boxes, after.boxes) {
@@ -147,7 +148,7 @@ func (c comparison) differences(before, after table, v6 bool) (all []Change) {
 		}
 		var current []int
 		for _, change := range changes {
-			if c.isOwn(first, last, v6) {
+			if c.isOwn(first, last, family) {
 				break
 			}
 			change.First, change.Last, change.Host = first, last, hosts[first]
@@ -165,9 +166,9 @@ func (c comparison) differences(before, after table, v6 bool) (all []Change) {
 }
 
 // isOwn reports whether the range has only addresses of the cluster, which no route matches.
-func (c comparison) isOwn(first, last netip.Addr, v6 bool) bool {
+func (c comparison) isOwn(first, last netip.Addr, family inet.Family) bool {
 	covers := func(p netip.Prefix) bool { return p.Contains(first) && p.Contains(last) }
-	return slices.ContainsFunc(c.after.plans[v6].Excluded, covers)
+	return slices.ContainsFunc(c.after.plans[family].Excluded, covers)
 }
 
 func (c Change) continuesWith(next Change) bool {

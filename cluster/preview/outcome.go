@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -80,9 +81,9 @@ func exclusiveRules(plan cluster.Plan) (rules []rule) {
 }
 
 // ownRules returns the pod's rules in one address family, without those of exclusive routes, which all pods share.
-func (s *side) ownRules(p pod, v6 bool) (rules []rule) {
+func (s *side) ownRules(p pod, family inet.Family) (rules []rule) {
 	for _, i := range p.Routes {
-		r := s.plans[v6].Routes[i]
+		r := s.plans[family].Routes[i]
 		o := Outcome{Route: r.Name}
 		switch vip := r.VIPFor(p.PlannedPod); {
 		case !vip.IsValid():
@@ -96,7 +97,7 @@ func (s *side) ownRules(p pod, v6 bool) (rules []rule) {
 	}
 	if p.routeless {
 		everything := []cluster.Destination{{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0)}}
-		if v6 {
+		if family == inet.IPv6 {
 			everything[0].CIDR = netip.PrefixFrom(netip.IPv6Unspecified(), 0)
 		}
 		rules = append(rules, rule{Outcome{Blocked: "the annotation names a route that the pod cannot use"}, everything, routelessTier})

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Result is the difference that a change makes.
@@ -41,11 +42,11 @@ func (r Result) Harmful() bool {
 
 // side is the cluster before or after the change.
 type side struct {
-	plans     map[bool]cluster.Plan // by whether it is of IPv6
+	plans     map[inet.Family]cluster.Plan // by whether it is of IPv6
 	problems  []cluster.Problem
 	vips      []netip.Addr   // that the gateways have; nil if unknown
 	pods      map[string]pod // by NAMESPACE/NAME
-	exclusive map[bool][]rule
+	exclusive map[inet.Family][]rule
 }
 
 // pod is what decides the outcomes of one pod.
@@ -59,8 +60,8 @@ func nameOf(p *cluster.Pod) string { return p.Namespace + "/" + p.Name }
 func sideOf(s cluster.Snapshot, vips []netip.Addr) *side {
 	plan, problems := cluster.Build(s, vips)
 	d := &side{
-		plans: map[bool]cluster.Plan{false: plan.Of(false), true: plan.Of(true)}, problems: problems, vips: vips,
-		pods: make(map[string]pod, len(s.Pods)), exclusive: map[bool][]rule{},
+		plans: map[inet.Family]cluster.Plan{inet.IPv4: plan.Of(inet.IPv4), inet.IPv6: plan.Of(inet.IPv6)}, problems: problems, vips: vips,
+		pods: make(map[string]pod, len(s.Pods)), exclusive: map[inet.Family][]rule{},
 	}
 	zones := map[string]string{}
 	for _, n := range s.Nodes {
@@ -74,8 +75,8 @@ func sideOf(s cluster.Snapshot, vips []netip.Addr) *side {
 	for _, p := range cluster.RoutelessPods(s.Pods, problems) {
 		d.pods[nameOf(p)] = pod{d.pods[nameOf(p)].PlannedPod, true}
 	}
-	for v6, plan := range d.plans {
-		d.exclusive[v6] = exclusiveRules(plan)
+	for family, plan := range d.plans {
+		d.exclusive[family] = exclusiveRules(plan)
 	}
 	return d
 }
@@ -90,7 +91,7 @@ func Compare(before, after cluster.Snapshot, vips []netip.Addr) Result {
 	r := Result{Pods: []Group{}, Exclusive: []Change{}, UnresolvedHosts: []string{}}
 	r.Problems = newProblems(c.before.problems, c.after.problems)
 
-	used := familiesOf(cluster.AddrsOf(after.Pods), []bool{false})
+	used := familiesOf(cluster.AddrsOf(after.Pods), []inet.Family{inet.IPv4})
 	groups := map[string]int{} // by the text of their changes
 	for i := range after.Pods {
 		p := &after.Pods[i]
@@ -98,8 +99,8 @@ func Compare(before, after cluster.Snapshot, vips []netip.Addr) Result {
 			continue
 		}
 		var changes []Change
-		for _, v6 := range familiesOf(p.Addrs, used) {
-			changes = append(changes, c.changes(c.before.pods[nameOf(p)], c.after.pods[nameOf(p)], v6)...)
+		for _, family := range familiesOf(p.Addrs, used) {
+			changes = append(changes, c.changes(c.before.pods[nameOf(p)], c.after.pods[nameOf(p)], family)...)
 		}
 		if len(changes) == 0 {
 			continue
@@ -122,7 +123,7 @@ func Compare(before, after cluster.Snapshot, vips []netip.Addr) Result {
 	slices.SortFunc(r.Pods, func(a, b Group) int { return strings.Compare(a.Pods[0], b.Pods[0]) })
 	slices.Sort(r.UnresolvedHosts)
 	r.UnresolvedHosts = slices.Compact(r.UnresolvedHosts)
-	for _, change := range slices.Concat(c.changes(pod{}, pod{}, false), c.changes(pod{}, pod{}, true)) {
+	for _, change := range slices.Concat(c.changes(pod{}, pod{}, inet.IPv4), c.changes(pod{}, pod{}, inet.IPv6)) {
 		if change.Effect == Blocked {
 			r.Exclusive = append(r.Exclusive, change)
 		}
@@ -130,11 +131,11 @@ func Compare(before, after cluster.Snapshot, vips []netip.Addr) Result {
 	return r
 }
 
-// familiesOf returns for each address family among the addresses whether it is IPv6, or otherwise if there is no address.
-func familiesOf(addrs []netip.Addr, otherwise []bool) (families []bool) {
-	for _, v6 := range []bool{false, true} {
-		if slices.ContainsFunc(addrs, func(a netip.Addr) bool { return a.Is6() == v6 }) {
-			families = append(families, v6)
+// familiesOf returns the families of the addresses, or otherwise if there is no address.
+func familiesOf(addrs []netip.Addr, otherwise []inet.Family) (families []inet.Family) {
+	for _, family := range inet.Families {
+		if slices.ContainsFunc(addrs, family.Has) {
+			families = append(families, family)
 		}
 	}
 	if families == nil {

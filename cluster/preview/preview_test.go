@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 var (
@@ -124,7 +125,7 @@ func traced(s cluster.Snapshot, pod cluster.Pod, p cluster.Packet) string {
 		return "blocked"
 	}
 	plan, problems := cluster.Build(s, nil)
-	node := cluster.NodeView{Snapshot: s, IPv6: p.Dst.Is6(), Plan: plan.Of(p.Dst.Is6()), PlanProblems: problems}
+	node := cluster.NodeView{Snapshot: s, Family: inet.FamilyOf(p.Dst), Plan: plan.Of(inet.FamilyOf(p.Dst)), PlanProblems: problems}
 	node.PodRanges.Known = cluster.SortedAddrs(cluster.AddrsOf(s.Pods))
 	for _, h := range node.Holds() {
 		held := slices.ContainsFunc(h.From.Pods, func(a netip.Addr) bool { return slices.Contains(pod.Addrs, a) })

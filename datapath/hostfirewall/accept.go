@@ -15,6 +15,7 @@ import (
 	"github.com/coreos/go-iptables/iptables"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/subprocess"
@@ -38,11 +39,11 @@ const commentPrefix = "--comment sally_"
 //   - A forwarded connection has our bits in its ct mark. Only our tables write those, and a mark that a pod sets does not leave
 //     its network namespace.
 //   - A tunnel packet, a ping of a VIP, or a packet of the holder's TCP port is untracked, because our tables have made it so.
-func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]string {
+func (a Accepts) rules(family inet.Family, vips []netip.Addr) map[netfilter.Hook][][]string {
 	admitted := []string{"-m", "connmark", "!", "--mark", fmt.Sprintf("0/%#x", a.Tunnel.Marks.Mask)}
 	untracked := []string{"-m", "conntrack", "--ctstate", "UNTRACKED"}
 	ping := func(kind string) []string {
-		if ipv6 {
+		if family == inet.IPv6 {
 			return []string{"-p", "icmpv6", "--icmpv6-type", kind}
 		}
 		return []string{"-p", "icmp", "--icmp-type", kind}
@@ -78,23 +79,23 @@ func (a Accepts) rules(ipv6 bool, vips []netip.Addr) map[netfilter.Hook][][]stri
 
 // Keep puts the rules at the end of each chain whose policy is DROP, in iptables-nft and iptables-legacy. It removes them from
 // the other chains, and from all chains if wanted is false. vips are the VIPs that the host itself may query and ping.
-func (a Accepts) Keep(ctx context.Context, ipv6, wanted bool, vips ...netip.Addr) error {
+func (a Accepts) Keep(ctx context.Context, family inet.Family, wanted bool, vips ...netip.Addr) error {
 	var rules map[netfilter.Hook][][]string
 	if wanted {
-		rules = a.rules(ipv6, vips)
+		rules = a.rules(family, vips)
 	}
-	return syncRules(ctx, ipv6, "--comment "+a.Table, rules)
+	return syncRules(ctx, family, "--comment "+a.Table, rules)
 }
 
 // Pending returns the chains that lack some of the rules.
-func (a Accepts) Pending(ctx context.Context, ipv6 bool, vips ...netip.Addr) []netfilter.Pending {
-	return pending(ctx, ipv6, "--comment "+a.Table, a.rules(ipv6, vips))
+func (a Accepts) Pending(ctx context.Context, family inet.Family, vips ...netip.Addr) []netfilter.Pending {
+	return pending(ctx, family, "--comment "+a.Table, a.rules(family, vips))
 }
 
 // RemoveAccepts removes the rules of both the agent and the gateway.
 func RemoveAccepts() error {
 	ctx := context.Background()
-	return errors.Join(syncRules(ctx, false, commentPrefix, nil), syncRules(ctx, true, commentPrefix, nil))
+	return errors.Join(syncRules(ctx, inet.IPv4, commentPrefix, nil), syncRules(ctx, inet.IPv6, commentPrefix, nil))
 }
 
 // A change replaces our rules in one chain of one variant of iptables.
@@ -107,12 +108,12 @@ type change struct {
 }
 
 // syncRules replaces the rules whose iptables comment begins with tag by the wanted ones, at the end of each chain.
-func syncRules(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook][][]string) error {
-	return compare(ctx, ipv6, tag, want, func(c change) error { return c.apply(ctx, tag) })
+func syncRules(ctx context.Context, family inet.Family, tag string, want map[netfilter.Hook][][]string) error {
+	return compare(ctx, family, tag, want, func(c change) error { return c.apply(ctx, tag) })
 }
 
-func pending(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook][][]string) (found []netfilter.Pending) {
-	_ = compare(ctx, ipv6, tag, want, func(c change) error { // Keep reports a failure to list
+func pending(ctx context.Context, family inet.Family, tag string, want map[netfilter.Hook][][]string) (found []netfilter.Pending) {
+	_ = compare(ctx, family, tag, want, func(c change) error { // Keep reports a failure to list
 		if len(c.add) > len(c.remove) {
 			found = append(found, netfilter.Pending{Object: "chain " + c.chain + " of " + c.name, Text: "lacks some of Sallyport's accept rules"})
 		}
@@ -124,16 +125,16 @@ func pending(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook
 // compare works out how the chains FORWARD, INPUT and OUTPUT differ from want, and calls do with each change, which may be empty.
 // It looks at both variants of iptables, iptables-nft (modern) and iptables-legacy. It skips a variant that is not installed,
 // and legacy if the kernel has no such filter table.
-func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook][][]string, do func(change) error) error {
+func compare(ctx context.Context, family inet.Family, tag string, want map[netfilter.Hook][][]string, do func(change) error) error {
 	var errs []error
 	for _, v := range []variant{modern, legacy} {
-		if v == legacy && !hasLegacyFilter(ipv6) {
+		if v == legacy && !hasLegacyFilter(family) {
 			continue
 		}
-		open := sync.OnceValues(func() (*iptables.IPTables, error) { return v.open(ctx, ipv6) })
+		open := sync.OnceValues(func() (*iptables.IPTables, error) { return v.open(ctx, family) })
 		for _, at := range Hooks {
 			chain := hookChains[at].chain
-			if v == modern && alreadyInSync(ipv6, chain, tag, want[at]) {
+			if v == modern && alreadyInSync(family, chain, tag, want[at]) {
 				continue
 			}
 			p, err := open()
@@ -149,7 +150,7 @@ func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook
 			}
 			if err == nil {
 				add, remove := changes(slices.Contains(lines, "-P "+chain+" DROP"), lines, tag, want[at])
-				err = do(change{p, v.program(ipv6), chain, add, remove})
+				err = do(change{p, v.program(family), chain, add, remove})
 			}
 			if err != nil && want != nil && strings.Contains(err.Error(), "is incompatible") {
 				// iptables cannot list a chain that has rules written with nft. Those may well accept our packets. If they do
@@ -157,7 +158,7 @@ func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook
 				continue
 			}
 			if err != nil {
-				errs = append(errs, fmt.Errorf("accept rules of %s in %s: %w", v.program(ipv6), chain, err))
+				errs = append(errs, fmt.Errorf("accept rules of %s in %s: %w", v.program(family), chain, err))
 			}
 		}
 	}
@@ -165,8 +166,8 @@ func compare(ctx context.Context, ipv6 bool, tag string, want map[netfilter.Hook
 }
 
 // alreadyInSync asks the kernel whether syncRules would leave a chain of iptables-nft as it is.
-func alreadyInSync(ipv6 bool, chain, tag string, want [][]string) bool {
-	drops, rules, err := nft.FilterChain(ipv6, chain)
+func alreadyInSync(family inet.Family, chain, tag string, want [][]string) bool {
+	drops, rules, err := nft.FilterChain(family, chain)
 	for i, comment := range rules {
 		rules[i] = "--comment " + comment
 	}

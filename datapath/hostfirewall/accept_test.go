@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // router has pods behind cni0, and behind sally0, as behind a tunnel, somebody who answers.
@@ -24,7 +25,7 @@ type router struct {
 
 // network is how the router's two sides are numbered.
 type network struct {
-	ipv6                          bool
+	ipFamily                      inet.Family
 	family                        string // of nft's tables
 	selected, unselected, partner string
 	home, away                    string // the router's own, towards pods and partner
@@ -32,12 +33,12 @@ type network struct {
 }
 
 var (
-	byIPv4 = network{false, "ip", "10.1.0.10", "10.1.0.11", "10.2.0.2", "10.1.0.1", "10.2.0.1", "/24"}
-	byIPv6 = network{true, "ip6", "fd01::10", "fd01::11", "fd02::2", "fd01::1", "fd02::1", "/64 nodad"}
+	byIPv4 = network{inet.IPv4, "ip", "10.1.0.10", "10.1.0.11", "10.2.0.2", "10.1.0.1", "10.2.0.1", "/24"}
+	byIPv6 = network{inet.IPv6, "ip6", "fd01::10", "fd01::11", "fd02::2", "fd01::1", "fd02::1", "/64 nodad"}
 )
 
 // program is the family's own of a variant.
-func (n network) program(v variant) string { return v.program(n.ipv6) }
+func (n network) program(v variant) string { return v.program(n.ipFamily) }
 
 // rules are those of both variants, as a command prints them.
 func (n network) rules(flag string) string {
@@ -130,7 +131,7 @@ func (r *router) answered(from string, tries int) bool {
 
 func (r *router) keep(wanted bool, vips ...netip.Addr) {
 	r.t.Helper()
-	if err := r.own.Do(func() error { return r.accepts.Keep(r.t.Context(), r.ipv6, wanted, vips...) }); err != nil {
+	if err := r.own.Do(func() error { return r.accepts.Keep(r.t.Context(), r.ipFamily, wanted, vips...) }); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -166,7 +167,7 @@ func TestOnlyWhatOurTablesLetThroughPassesAPolicyOfDrop(t *testing.T) {
 			}
 			all("-P FORWARD DROP")
 			all("-P INPUT DROP")
-			if r.ipv6 { // no host would find its neighbours
+			if r.ipFamily == inet.IPv6 { // no host would find its neighbours
 				all("-A INPUT -p icmpv6 --icmpv6-type neighbour-solicitation -j ACCEPT")
 				all("-A INPUT -p icmpv6 --icmpv6-type neighbour-advertisement -j ACCEPT")
 			}
@@ -233,7 +234,7 @@ func TestRulesThatAreInPlaceAreCheckedWithoutIPTables(t *testing.T) {
 	t.Setenv("PATH", failing+":"+os.Getenv("PATH"))
 	r.keep(true)
 	r.run(r.own, "nft add rule ip filter FORWARD drop")
-	if err := r.own.Do(func() error { return r.accepts.Keep(t.Context(), false, true) }); err == nil {
+	if err := r.own.Do(func() error { return r.accepts.Keep(t.Context(), inet.IPv4, true) }); err == nil {
 		t.Error("iptables was not run, although another's rule is behind ours")
 	}
 }

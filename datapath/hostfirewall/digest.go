@@ -6,16 +6,17 @@ import (
 	"hash/fnv"
 	"strings"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/subprocess"
 )
 
 // LegacyDigest returns a hash of the rules in the "filter" table of iptables-legacy, by which the caller notices changes. It
 // returns 0 if there is no such table or it cannot be read.
-func LegacyDigest(ctx context.Context, ipv6 bool) uint64 {
-	if !hasLegacyFilter(ipv6) {
+func LegacyDigest(ctx context.Context, family inet.Family) uint64 {
+	if !hasLegacyFilter(family) {
 		return 0
 	}
-	rules, err := subprocess.Run(ctx, "", legacy.program(ipv6)+"-save", "-t", "filter")
+	rules, err := subprocess.Run(ctx, "", legacy.program(family)+"-save", "-t", "filter")
 	if err != nil {
 		return 0
 	}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -21,9 +22,9 @@ import (
 func LegacyWrites(ctx context.Context, notOurs uint32) ([]netfilter.Writes, error) {
 	var all []netfilter.Writes
 	var errs []error
-	for _, ipv6 := range []bool{false, true} {
-		program := legacy.program(ipv6)
-		switch rules, err := legacy.save(ctx, ipv6); {
+	for _, family := range inet.Families {
+		program := legacy.program(family)
+		switch rules, err := legacy.save(ctx, family); {
 		case errors.Is(err, exec.ErrNotFound):
 			errs = append(errs, fmt.Errorf("this host has rules of %s, which cannot be read without its tools: install them", program))
 		case err != nil:

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/e2e/await"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 )
@@ -57,14 +58,14 @@ func TestTheTunnelsPacketsLeaveAHostWhosePolicyIsDrop(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := r.own.Do(func() error { return applier.Apply(t.Context(), Counting(r.accepts.Tunnel, r.ipv6)) }); err != nil {
+			if err := r.own.Do(func() error { return applier.Apply(t.Context(), Counting(r.accepts.Tunnel, r.ipFamily)) }); err != nil {
 				t.Fatal(err)
 			}
 			if !r.sends(port) || r.lost(applier, netfilter.OutputFilter) != 0 {
 				t.Error("without a firewall packets are lost")
 			}
 			program := r.program(c.variant)
-			if r.ipv6 { // no host would find its neighbours
+			if r.ipFamily == inet.IPv6 { // no host would find its neighbours
 				r.run(r.own, program+" -A OUTPUT -p icmpv6 -j ACCEPT")
 			}
 			r.run(r.own, program+" -P OUTPUT DROP")
@@ -106,7 +107,7 @@ func TestAHostWhosePolicyIsDropAsksTheVIPsAndNobodyElse(t *testing.T) {
 			r, vip := newRouter(t, n), netip.MustParseAddr(n.partner)
 			r.accepts.HolderAPIPort = 7966
 			program := r.program(modern)
-			if r.ipv6 { // no host would find its neighbours
+			if r.ipFamily == inet.IPv6 { // no host would find its neighbours
 				r.run(r.own, program+" -A OUTPUT -p icmpv6 ! --icmpv6-type echo-request -j ACCEPT")
 			}
 			r.run(r.own, program+" -P OUTPUT DROP")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strconv"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -11,7 +12,7 @@ import (
 // Sallyport's own nftables table decides which packets are allowed, and marks those as untracked.
 type Port struct {
 	Table  string // the name of that nftables table; the rules have it as their iptables comment
-	IPv6   bool
+	Family inet.Family
 	Number uint16 // 0: none
 }
 
@@ -26,10 +27,10 @@ func (p Port) rules() map[netfilter.Hook][][]string {
 // Keep puts the port's rules at the end of INPUT and OUTPUT, where those chains have the policy DROP. Without a Number, it
 // removes the rules.
 func (p Port) Keep(ctx context.Context) error {
-	return syncRules(ctx, p.IPv6, "--comment "+p.Table, p.rules())
+	return syncRules(ctx, p.Family, "--comment "+p.Table, p.rules())
 }
 
 // Pending returns the chains that lack the port's rules.
 func (p Port) Pending(ctx context.Context) []netfilter.Pending {
-	return pending(ctx, p.IPv6, "--comment "+p.Table, p.rules())
+	return pending(ctx, p.Family, "--comment "+p.Table, p.rules())
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coreos/go-iptables/iptables"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/subprocess"
 )
@@ -25,52 +26,52 @@ const (
 const lockSeconds = 5
 
 // program returns the name of the variant's program for a family.
-func (v variant) program(ipv6 bool) string {
-	if ipv6 {
+func (v variant) program(family inet.Family) string {
+	if family == inet.IPv6 {
 		return strings.Replace(string(v), "ip", "ip6", 1)
 	}
 	return string(v)
 }
 
 // open returns exec.ErrNotFound if the variant is not installed.
-func (v variant) open(ctx context.Context, ipv6 bool) (p *iptables.IPTables, err error) {
-	family := iptables.ProtocolIPv4
-	if ipv6 {
-		family = iptables.ProtocolIPv6
+func (v variant) open(ctx context.Context, family inet.Family) (p *iptables.IPTables, err error) {
+	protocol := iptables.ProtocolIPv4
+	if family == inet.IPv6 {
+		protocol = iptables.ProtocolIPv6
 	}
 	err = subprocess.WithTimeout(ctx, func() (err error) {
-		p, err = iptables.New(iptables.IPFamily(family), iptables.Path(v.program(ipv6)), iptables.Timeout(lockSeconds))
+		p, err = iptables.New(iptables.IPFamily(protocol), iptables.Path(v.program(family)), iptables.Timeout(lockSeconds))
 		return err
 	})
 	return p, err
 }
 
 // save lists all rules of a family, or returns exec.ErrNotFound if the variant is not installed.
-func (v variant) save(ctx context.Context, ipv6 bool) (string, error) {
-	if v == legacy && len(legacyTables(ipv6)) == 0 {
+func (v variant) save(ctx context.Context, family inet.Family) (string, error) {
+	if v == legacy && len(legacyTables(family)) == 0 {
 		return "", nil
 	}
-	return subprocess.Run(ctx, "", v.program(ipv6)+"-save")
+	return subprocess.Run(ctx, "", v.program(family)+"-save")
 }
 
 // legacyTables names the host's tables of iptables-legacy. It reads /proc, because running iptables-legacy would create
 // them.
-func legacyTables(ipv6 bool) []string {
+func legacyTables(family inet.Family) []string {
 	file := "/proc/thread-self/net/ip_tables_names"
-	if ipv6 {
+	if family == inet.IPv6 {
 		file = "/proc/thread-self/net/ip6_tables_names"
 	}
 	names, _ := os.ReadFile(file)
 	return strings.Fields(string(names))
 }
 
-func hasLegacyFilter(ipv6 bool) bool { return slices.Contains(legacyTables(ipv6), "filter") }
+func hasLegacyFilter(family inet.Family) bool { return slices.Contains(legacyTables(family), "filter") }
 
 // LegacyChains names the chains of iptables-legacy at the hook, where the host has any.
 func LegacyChains(at netfilter.Hook) (chains []string) {
-	for _, ipv6 := range []bool{false, true} {
-		if hasLegacyFilter(ipv6) {
-			chains = append(chains, legacy.program(ipv6)+" table filter, chain "+hookChains[at].chain)
+	for _, family := range inet.Families {
+		if hasLegacyFilter(family) {
+			chains = append(chains, legacy.program(family)+" table filter, chain "+hookChains[at].chain)
 		}
 	}
 	return chains

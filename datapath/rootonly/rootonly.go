@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -56,8 +57,8 @@ func (c Config) AddTo(t *nf.Table) {
 }
 
 // FromBlocks returns a match for the sources in each block of one address family.
-func FromBlocks(blocks cluster.Blocks, v6 bool) (matches []nf.Match) {
-	for _, vip := range slices.DeleteFunc(blocks.VIPs(), func(a netip.Addr) bool { return a.Is6() != v6 }) {
+func FromBlocks(blocks cluster.Blocks, family inet.Family) (matches []nf.Match) {
+	for _, vip := range slices.DeleteFunc(blocks.VIPs(), func(a netip.Addr) bool { return !family.Has(a) }) {
 		matches = append(matches, nf.Match{SrcNet: blocks[vip]})
 	}
 	return matches

@@ -23,7 +23,7 @@ func AddBlockProbes(t *nf.Table, blocks cluster.Blocks) {
 	}
 	for _, vip := range blocks.VIPs() {
 		id := blocks.ID(vip)
-		if vip.Is6() != t.IPv6 || find(BlockProbe(id)) >= 0 {
+		if !t.Family.Has(vip) || find(BlockProbe(id)) >= 0 {
 			continue
 		}
 		// The chain PoolProbe gets the gateways' tunnelled pings, and drops those from a node's address (nodeSet). The new rule

@@ -29,7 +29,7 @@ func (n Node) BystanderGuard(segmentPort uint16, podInterfaces []int) nf.Table {
 		nf.Rule{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 	)
 	t := nf.Table{
-		Name: BystanderGuardName, IPv6: n.IPv6, VIPs: b.vipTunnelAddrs, Sets: b.nodeSets(),
+		Name: BystanderGuardName, Family: n.Family, VIPs: b.vipTunnelAddrs, Sets: b.nodeSets(),
 		Chains: []nf.Chain{
 			{Name: "sources", Hook: nf.PreroutingTranslated}, // CheckSources fills it
 			{Name: forwardChain, Hook: nf.ForwardMangle, Rules: slices.Concat(rules, b.holdNewConnections())},

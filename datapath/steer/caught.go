@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -84,7 +85,7 @@ func (c *Caught) Add(n Node, hairpin cluster.Hairpin, responses Responses) {
 	for _, pod := range n.Pods.Known {
 		c.Pods[pod] = Sender{}
 	}
-	for _, pod := range ofFamily(n.IPv6, responses.Pods) {
+	for _, pod := range ofFamily(n.Family, responses.Pods) {
 		c.Pods[pod] = Sender{InspectDNS: true}
 	}
 	for _, cidr := range n.Pods.Ranges {
@@ -144,7 +145,7 @@ func (c *Caught) catch(n Node, h cluster.Hold, neverCaught map[netip.Prefix]bool
 		if len(targets) == 0 {
 			return s
 		}
-		wider := cmp.Or(s.Class, fmt.Sprint("IPv6:", n.IPv6)) + " " + holdName(h) + part
+		wider := cmp.Or(s.Class, fmt.Sprint("IPv6:", n.Family == inet.IPv6)) + " " + holdName(h) + part
 		if c.Classes[wider] == nil {
 			c.Classes[wider] = slices.Concat(c.Classes[s.Class], withExceptions(targets, except))
 		}

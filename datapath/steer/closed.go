@@ -42,7 +42,7 @@ func (n Node) Guard() nf.Table {
 	)
 
 	t := b.closed(GuardName, rules, missed)
-	t.Sets = append(t.Sets, b.Marked.sets(b.IPv6)...)
+	t.Sets = append(t.Sets, b.Marked.sets(b.Family)...)
 	t.Chains = append(t.Chains, b.foreignMark(lookUpRoute(missed.Name)), callbacks.anyReply, callbacks.markedReply,
 		// This chain gets the pods' replies to callbacks, which the main table would have sent into the tunnel.
 		nf.Chain{Name: byConnVIPChain, Rules: []nf.Rule{
@@ -77,7 +77,7 @@ func (b *builder) closed(name string, first []nf.Rule, routed nf.Chain) nf.Table
 	}
 	rules := slices.Concat(tunnelled, first, []nf.Rule{{Action: lookUpRoute(routed.Name)}}, b.holdNewConnections())
 	t := nf.Table{
-		Name: name, IPv6: b.IPv6, VIPs: b.vipTunnelAddrs, Classifiers: []nf.Classifier{b.anyRoute(routeClassifier)},
+		Name: name, Family: b.Family, VIPs: b.vipTunnelAddrs, Classifiers: []nf.Classifier{b.anyRoute(routeClassifier)},
 		Chains: []nf.Chain{{Name: "forward", Hook: nf.ForwardFilter, Rules: rules}, routed},
 	}
 	b.addHolds(&t)

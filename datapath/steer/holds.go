@@ -108,7 +108,7 @@ func (b *builder) spareDNSAndAPI() []nf.Rule {
 	// The agent cannot know all resolvers: a pod may have its own, and the DNS pods may be outside the known pod CIDRs.
 	rules := []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, DstPort: dnsPort}, Action: nf.Return{}, Why: "DNS stays reachable"}}
 	for _, server := range b.APIServers {
-		if server.Addr().Is6() == b.IPv6 {
+		if b.Family.Has(server.Addr()) {
 			to := nf.Match{Dst: server.Addr(), Protocol: b.tcp, DstPort: server.Port()}
 			rules = append(rules, nf.Rule{Match: to, Action: nf.Return{}, Why: "the API server stays reachable"})
 		}

@@ -88,7 +88,7 @@ type callbackChains struct {
 func (b *builder) receiveCallbacks() (c callbackChains) {
 	// A callee is a pod that can receive callbacks. The rules in toCallee send packets for a callee to the chain "called". Those
 	// in fromCallee send a callee's packets to the chain that picks the VIP by the ct mark.
-	toCallee, fromCallee := b.Marked.calleeRules(b.IPv6, "called", byConnVIPChain)
+	toCallee, fromCallee := b.Marked.calleeRules(b.Family, "called", byConnVIPChain)
 	// This chain gets the packets that have a fwmark, which pods' packets never have. If the packet comes out of the tunnel
 	// device, its fwmark identifies the VIP that it came through. Otherwise a gateway on this host has set the fwmark, and the
 	// packet is left alone.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -68,17 +69,17 @@ func (m Marked) IsCallee(addr netip.Addr) bool {
 }
 
 // sets returns the nftables sets of the senders and the callees of one address family.
-func (m Marked) sets(v6 bool) []nf.Set {
-	return []nf.Set{{Name: senderSet, Addrs: ofFamily(v6, m.Senders)}, {Name: calleeSet, Addrs: ofFamily(v6, m.Callees)}}
+func (m Marked) sets(family inet.Family) []nf.Set {
+	return []nf.Set{{Name: senderSet, Addrs: ofFamily(family, m.Senders)}, {Name: calleeSet, Addrs: ofFamily(family, m.Callees)}}
 }
 
-func ofFamily(v6 bool, addrs []netip.Addr) []netip.Addr {
-	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return a.Is6() != v6 })
+func ofFamily(family inet.Family, addrs []netip.Addr) []netip.Addr {
+	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return !family.Has(a) })
 }
 
 // calleeRules returns two lists of rules. The first sends packets to an address for which IsCallee is true to toChain. The
 // second sends packets from such an address to fromChain.
-func (m Marked) calleeRules(v6 bool, toChain, fromChain string) (to, from []nf.Rule) {
+func (m Marked) calleeRules(family inet.Family, toChain, fromChain string) (to, from []nf.Rule) {
 	add := func(dst, src nf.Match) {
 		to = append(to, nf.Rule{Match: dst, Action: nf.Goto{Chain: toChain}})
 		from = append(from, nf.Rule{Match: src, Action: nf.Goto{Chain: fromChain}})
@@ -87,7 +88,7 @@ func (m Marked) calleeRules(v6 bool, toChain, fromChain string) (to, from []nf.R
 		add(nf.Match{DstSet: set}, nf.Match{SrcSet: set})
 	}
 	for _, r := range m.CalleeRanges {
-		if r.Addr().Is6() == v6 {
+		if family.Has(r.Addr()) {
 			add(nf.Match{DstNet: r}, nf.Match{SrcNet: r})
 		}
 	}

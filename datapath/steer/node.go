@@ -5,13 +5,14 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Node is what one address family's rules on a node follow from. Its methods, and Caught.Add,
 // each build their result from it alone.
 type Node struct {
 	Tunnel tunnel.Config
-	IPv6   bool
+	Family inet.Family
 	Plan   cluster.Plan             // the routes, and the node's pods that they select
 	Holds  []cluster.Hold           // the packets that no route steers, and that must not leave either
 	Pods   cluster.UnknownPodRanges // the node's pod CIDRs, and its known pods

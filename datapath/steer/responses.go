@@ -79,7 +79,7 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 	for _, pods := range unknownPods.Ranges {
 		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet"})
 	}
-	pods := ofFamily(t.IPv6, r.Pods)
+	pods := ofFamily(t.Family, r.Pods)
 	wildcards := slices.DeleteFunc(slices.Clone(hosts), isExact)
 	t.Sets = append(t.Sets, nf.Set{Name: dnsPodSet, Addrs: pods})
 	t.Counters = append(t.Counters, Uninspected)

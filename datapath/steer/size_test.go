@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -26,7 +27,7 @@ func tenants(nodes int) cluster.Plan {
 		s.Pods = append(s.Pods, cluster.Pod{Name: name, Node: "n0", Annotated: true, Annotation: name, Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, i})}})
 	}
 	plan, _ := cluster.Build(s, nil)
-	return plan.Of(false)
+	return plan.Of(inet.IPv4)
 }
 
 func TestANodeCostsTheSameWithAnyNumberOfRoutes(t *testing.T) {

@@ -41,10 +41,10 @@ func CheckSources(t *nf.Table, cfg tunnel.Config, holderAPIPort uint16, plan clu
 	const podInterfaces, attached = "pod-interfaces", "attached"
 	t.InterfaceSets = append(t.InterfaceSets, nf.InterfaceSet{Name: podInterfaces, Indexes: wiring.PodInterfaces})
 	t.Sets = append(t.Sets,
-		nf.Set{Name: attached, Addrs: ofFamily(t.IPv6, wiring.Attached)},
+		nf.Set{Name: attached, Addrs: ofFamily(t.Family, wiring.Attached)},
 		nf.Set{Name: VIPSet, Addrs: plan.VIPs},
 	)
-	egressIPs := rootonly.FromBlocks(plan.Blocks, t.IPv6)
+	egressIPs := rootonly.FromBlocks(plan.Blocks, t.Family)
 	egressIPs = append(egressIPs, fromSet(t, VIPSet, nf.Match{}))
 
 	forged := func(m nf.Match, why string) nf.Rule {
@@ -127,7 +127,7 @@ func pinsToVIP(c nf.Chain) bool {
 func fromSet(t *nf.Table, name string, m nf.Match) nf.Match {
 	m.SrcSet = name
 	for _, a := range t.Sets[slices.IndexFunc(t.Sets, func(s nf.Set) bool { return s.Name == name })].Addrs {
-		if a.Is6() != t.IPv6 {
+		if !t.Family.Has(a) {
 			continue
 		}
 		if !m.SrcNet.IsValid() {

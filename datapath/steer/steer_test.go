@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -152,7 +153,10 @@ func TestTable(t *testing.T) {
 			policyRoutes[i].Gone = true
 		}
 		n := nodeWith(c.plan, c.unknownPodRanges, policyRoutes)
-		n.IPv6 = slices.Equal(c.plan.VIPs, six().VIPs)
+		n.Family = inet.IPv4
+		if slices.Equal(c.plan.VIPs, six().VIPs) {
+			n.Family = inet.IPv6
+		}
 		n.Marked = Marked{Callees: n.Pods.Known, CalleeRanges: n.Pods.Ranges}
 		table := n.Table()
 		if err := table.Validate(); err != nil {

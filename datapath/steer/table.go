@@ -25,8 +25,8 @@ func (n Node) Table() nf.Table {
 	icmpErrors := b.sendOwnErrors()                    // tunnels this node's ICMP errors about replies
 
 	t := nf.Table{
-		Name: TableName, IPv6: b.IPv6, VIPs: b.vipTunnelAddrs,
-		Sets:        slices.Concat(b.nodeSets(), b.Marked.sets(b.IPv6)),
+		Name: TableName, Family: b.Family, VIPs: b.vipTunnelAddrs,
+		Sets:        slices.Concat(b.nodeSets(), b.Marked.sets(b.Family)),
 		Classifiers: []nf.Classifier{cluster.LayeredClassifier(routeClassifier, b.Plan.WithChosenVIPs(), b.classifierValue)},
 		Counters:    []string{MissedTunnel, UnknownSender, UnknownPod, NoConnection, NoVIPInFamily, NotSelected, UnknownGateway, NoRoute, ByIPVS},
 		// The kernel gets the chains in this order. The first line has base chains. The function that builds a chain explains it.
@@ -67,7 +67,7 @@ type builder struct {
 func newBuilder(n Node) *builder {
 	n.Marked = n.Marked.With(n.Tunnel.Marks, n.Plan, n.VIPs)
 	b := &builder{
-		Node: n, noMark: nf.Masked{Mask: n.Tunnel.Marks.Mask}, tcp: nf.Protocols{"tcp"}, udp: nf.Protocols{"udp"}, icmp: nf.ICMP(n.IPv6),
+		Node: n, noMark: nf.Masked{Mask: n.Tunnel.Marks.Mask}, tcp: nf.Protocols{"tcp"}, udp: nf.Protocols{"udp"}, icmp: nf.ICMP(n.Family),
 		markOfVIP: map[netip.Addr]uint32{}, chainForNew: map[uint32]string{}, chainForPinned: map[uint32]string{}, chainForCallback: map[uint32]string{}, chainByOuterSource: nf.GotoBySource{},
 	}
 	for _, v := range n.VIPs {

@@ -50,14 +50,14 @@ func (b *builder) judgeIfEstablished() nf.Rule {
 func (b *builder) addJudge(t *nf.Table, routeLookup nf.Classify) {
 	destinations := nf.Classifier{Name: graceName}
 	for _, cidr := range b.Grace.Destinations {
-		if cidr.Addr().Is6() == b.IPv6 {
+		if b.Family.Has(cidr.Addr()) {
 			destinations.DefaultTargets = append(destinations.DefaultTargets, nf.Target{CIDR: cidr, Value: cluster.Matched})
 		}
 	}
-	t.Sets = append(t.Sets, nf.Set{Name: graceName, Addrs: ofFamily(b.IPv6, b.Grace.Pods)})
+	t.Sets = append(t.Sets, nf.Set{Name: graceName, Addrs: ofFamily(b.Family, b.Grace.Pods)})
 	t.Classifiers = append(t.Classifiers, destinations)
 	grace := []nf.Rule{{Match: nf.Match{OriginalSrcSet: graceName}, Action: nf.Accept{}, Why: "the pod has just gained a route"}}
-	if sites := ofFamily(b.IPv6, b.Grace.OtherSites); len(sites) > 0 {
+	if sites := ofFamily(b.Family, b.Grace.OtherSites); len(sites) > 0 {
 		t.Sets = append(t.Sets, nf.Set{Name: OtherSiteSet, Addrs: sites})
 		grace = append(grace, nf.Rule{Match: nf.Match{DstSet: OtherSiteSet, Protocol: b.tcp}, Action: nf.Accept{}})
 	}

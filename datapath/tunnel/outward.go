@@ -4,6 +4,8 @@ import (
 	"errors"
 	"math/bits"
 	"net/netip"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // On a gateway with several networks, each VIP has an outward table: a routing table with its routes to the partners.
@@ -36,9 +38,9 @@ func (m Marks) ErrorBit() uint32 { return 1 << 31 >> bits.LeadingZeros32(^m.Mask
 
 // Outward returns a plan with the ip rules for the outward tables of one address family. The caller adds the routes. A packet
 // that has no route in its table skips Sallyport's other rules, and follows the host's own routes.
-func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
+func (c Config) Outward(family inet.Family, policyRoutes []PolicyRoute) Plan {
 	// A slot is a value of Sallyport's fwmark bits (see Marks). VIPs get the slots 1 to ReplySlot-1, and each slot has a table.
-	p := Plan{IPv6: v6, FirstTable: c.BypassTable() + 1, LastTable: c.BypassTable() + c.Marks.ReplySlot() - 1}
+	p := Plan{Family: family, FirstTable: c.BypassTable() + 1, LastTable: c.BypassTable() + c.Marks.ReplySlot() - 1}
 	if len(policyRoutes) == 0 {
 		return p
 	}
@@ -48,14 +50,14 @@ func (c Config) Outward(v6 bool, policyRoutes []PolicyRoute) Plan {
 	lookUpPriority := c.outwardPriority()
 	afterAllRules := c.UnmarkedPriority() + 1
 	bit := c.Marks.ErrorBit()
-	p.Rules = []Rule{{IPv6: v6, Table: p.FirstTable, Priority: afterAllRules, Nop: true}}
+	p.Rules = []Rule{{Family: family, Table: p.FirstTable, Priority: afterAllRules, Nop: true}}
 	for _, w := range policyRoutes {
 		table := c.OutwardTable(w)
 		p.Rules = append(p.Rules,
-			Rule{IPv6: v6, Table: table, Priority: lookUpPriority, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask},
-			Rule{IPv6: v6, Table: table, Priority: lookUpPriority, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit},
-			Rule{IPv6: v6, Table: table, Priority: lookUpPriority + 1, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Goto: afterAllRules},
-			Rule{IPv6: v6, Table: table, Priority: lookUpPriority + 1, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit, Goto: afterAllRules},
+			Rule{Family: family, Table: table, Priority: lookUpPriority, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask},
+			Rule{Family: family, Table: table, Priority: lookUpPriority, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit},
+			Rule{Family: family, Table: table, Priority: lookUpPriority + 1, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Goto: afterAllRules},
+			Rule{Family: family, Table: table, Priority: lookUpPriority + 1, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit, Goto: afterAllRules},
 		)
 	}
 	return p

@@ -1,5 +1,7 @@
 package tunnel
 
+import "github.com/sallyport/sallyport/internal/inet"
+
 // The kernel walks through the ip rules for each packet that it routes, and each VIP has some. Most packets have no fwmark:
 // those of other pods, the host's own and the tunnel's. The shortcut is a goto rule that lets them skip the VIPs' rules.
 
@@ -26,12 +28,12 @@ func (c Config) ShortcutSkips(priority int) bool {
 // target. The second is the goto, which matches the packets whose fwmark is zero under the mask.
 //
 // Neither rule looks up table. They have a table only because a Plan recognizes its own rules by their tables.
-func (c Config) shortcut(ipv6 bool, table int) []Rule {
+func (c Config) shortcut(family inet.Family, table int) []Rule {
 	if c.shortcutPriority() < 1 || c.ShortcutSkips(c.UnmarkedPriority()) {
 		return nil
 	}
 	return []Rule{
-		{IPv6: ipv6, Table: table, Priority: c.UnmarkedPriority(), Nop: true},
-		{IPv6: ipv6, Table: table, Priority: c.shortcutPriority(), Mask: c.Marks.Mask, Goto: c.UnmarkedPriority()},
+		{Family: family, Table: table, Priority: c.UnmarkedPriority(), Nop: true},
+		{Family: family, Table: table, Priority: c.shortcutPriority(), Mask: c.Marks.Mask, Goto: c.UnmarkedPriority()},
 	}
 }

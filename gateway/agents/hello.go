@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Each agent periodically sends the holder a "hello", which lists the VIPs that the node's rules have, and their blocks (CIDRs
@@ -35,10 +36,10 @@ func helloEvery(nodes int) time.Duration {
 type hello struct {
 	expires time.Time             // when expireHellos forgets it
 	vips    map[netip.Addr]uint16 // each with the ID (a hash) of its block, or 0 without a block
-	// dropFaults has the faults that make the node drop its pods' traffic, by family (true: IPv6). They expire at
+	// dropFaults has the faults that make the node drop its pods' traffic, by family. They expire at
 	// faultsUntil, after two missed hellos. The holder cannot count on the agent to report their end: an agent that restarts
 	// after the repair has forgotten that it reported them.
-	dropFaults  map[bool]cluster.Faults
+	dropFaults  map[inet.Family]cluster.Faults
 	problems    []cluster.Problem // of routes; they expire with dropFaults
 	faultsUntil time.Time
 }
@@ -52,11 +53,11 @@ func (p *Probe) Greeted(from netip.Addr, received holderapi.Hello) (holderapi.We
 	}
 	interval := helloEvery(len(snap.Nodes))
 	h := hello{expires: time.Now().Add(interval + helloValidFor), vips: map[netip.Addr]uint16{}}
-	h.dropFaults = map[bool]cluster.Faults{}
+	h.dropFaults = map[inet.Family]cluster.Faults{}
 	h.faultsUntil = time.Now().Add(2*interval + helloLateness)
 	for _, v := range p.env.VIPs {
 		if faults := received.Stopped[v.Addr]; faults != 0 { // they keep all of the node's pods from using the VIP
-			h.dropFaults[v.Addr.Is6()] |= faults
+			h.dropFaults[inet.FamilyOf(v.Addr)] |= faults
 		}
 		if slices.Contains(received.VIPs, v.Addr) {
 			h.vips[v.Addr] = received.Blocks.ID(v.Addr)

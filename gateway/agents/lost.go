@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/datapath/steer/nodeprobe"
 	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/priority"
 )
 
@@ -133,7 +134,7 @@ func (p *Probe) SendTicket(inside, node netip.Addr, ticket []byte) error {
 	if _, err := nodeAt(snap, node); err != nil {
 		return err
 	}
-	return nodeprobe.SendTicket(p.env.SNAT.Tunnel, inside, p.env.TunnelEndpoint(node.Is6()), node, ticket)
+	return nodeprobe.SendTicket(p.env.SNAT.Tunnel, inside, p.env.TunnelEndpoint(inet.FamilyOf(node)), node, ticket)
 }
 
 // podsAt returns the addresses of the selected pods on the node with the address. It leaves out disputed addresses, which two

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/snat"
 )
@@ -27,25 +28,25 @@ const (
 type Proof struct {
 	cfg    snat.Config
 	log    *slog.Logger
-	owners map[bool]*wire.Conn // by address family (true: IPv6); nil if the kernel has rejected the table
+	owners map[inet.Family]*wire.Conn // by address family; nil if the kernel has rejected the table
 }
 
 // New returns a Proof. It writes nothing.
 func New(cfg snat.Config, log *slog.Logger) *Proof {
-	return &Proof{cfg: cfg, log: log, owners: map[bool]*wire.Conn{}}
+	return &Proof{cfg: cfg, log: log, owners: map[inet.Family]*wire.Conn{}}
 }
 
 // Give creates an address family's table at the first call, and reports whether it exists. Calls must not overlap.
-func (p *Proof) Give(v6 bool) bool {
-	if _, tried := p.owners[v6]; !tried {
-		conn, err := p.create(wire.Table{Family: wire.IP(v6), Name: tableName})
+func (p *Proof) Give(family inet.Family) bool {
+	if _, tried := p.owners[family]; !tried {
+		conn, err := p.create(wire.Table{Family: wire.IP(family), Name: tableName})
 		if err != nil {
 			p.log.Info("a killed holder will accept connections until its lease ends: the kernel rejects a table with an owner, "+
 				"as it does before Linux 5.12", "table", tableName, "error", err)
 		}
-		p.owners[v6] = conn
+		p.owners[family] = conn
 	}
-	return p.owners[v6] != nil
+	return p.owners[family] != nil
 }
 
 func (p *Proof) create(t wire.Table) (*wire.Conn, error) {

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -33,13 +34,13 @@ func counterNames(subject string, vip netip.Addr) (sent, replies string) {
 
 // CounterChains returns the chains with those counters, for the gateway's table of one address family. Every block is counted. A
 // VIP itself is counted only while its pings get no reply.
-func (w *Watch) CounterChains(v6 bool) []nf.Chain {
+func (w *Watch) CounterChains(family inet.Family) []nf.Chain {
 	out := nf.Chain{Name: "block-sent", Hook: nf.AfterQueue} // after SNAT
 	in := nf.Chain{Name: "block-replies", Hook: nf.PreroutingMangle}
-	out.Rules, in.Rules = w.vipCounterRules(v6)
+	out.Rules, in.Rules = w.vipCounterRules(family)
 	zone := w.env.SNAT.Zone
 	for _, vip := range w.env.Blocks.VIPs() {
-		if vip.Is6() != v6 {
+		if !family.Has(vip) {
 			continue
 		}
 		block := w.env.Blocks[vip]

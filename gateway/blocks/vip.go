@@ -30,6 +30,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
@@ -200,11 +201,11 @@ func (w *Watch) recordVIPTest(addr netip.Addr, t deliveryTest) {
 //   - A keepalive never counts. It goes unanswered on a healthy site too, after a firewall has forgotten an idle connection.
 //   - Data can go unanswered for the same reason. So it counts only if a router has answered the VIP's pings before, on any
 //     gateway. The same holds for the datagrams of UDP flows that have had a reply.
-func (w *Watch) vipCounterRules(v6 bool) (out, in []nf.Rule) {
+func (w *Watch) vipCounterRules(family inet.Family) (out, in []nf.Rule) {
 	zone := w.env.SNAT.Zone
 	for _, v := range w.env.VIPs {
 		t := w.vipTests.last(v.Addr)
-		if v.Addr.Is6() != v6 || !t.inDoubt() {
+		if !family.Has(v.Addr) || !t.inDoubt() {
 			continue
 		}
 		sent, replies := counterNames(ofVIP, v.Addr)

@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
@@ -18,7 +19,7 @@ func TestTheFastPathGetsAnFwmarkOnlyIfTheTablesDiffer(t *testing.T) {
 	policyRoute.VIP = vip
 	routes := New(part.Env{PolicyRoutes: []tunnel.PolicyRoute{policyRoute}}, "", nil)
 	for differ, want := range map[bool]uint32{false: 0, true: 0x100} {
-		routes.families[false] = family{own: map[netip.Addr]sourceroute.VIPTable{vip: {}}, sharedMisroutes: differ}
+		routes.families[inet.IPv4] = routing{own: map[netip.Addr]sourceroute.VIPTable{vip: {}}, sharedMisroutes: differ}
 		if got := routes.FastPathMark(vip); got != want || routes.Mark(vip) != 0x100 {
 			t.Errorf("the tables differ: %t; the fast path's fwmark is %#x, want %#x", differ, got, want)
 		}
@@ -41,7 +42,7 @@ func TestOnlyAMissingRouteImpairs(t *testing.T) {
 		c.stray.Dst = dst
 		c.stray.Route = "payments"
 		routes := New(part.Env{}, "", nil)
-		routes.families[false] = family{strays: []sourceroute.Stray{c.stray}}
+		routes.families[inet.IPv4] = routing{strays: []sourceroute.Stray{c.stray}}
 		var s status.Status
 		routes.Part().Describe(&s, cluster.Plan{})
 		s.Collect(routes.Part().HealthChecks)

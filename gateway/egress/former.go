@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport/sallyport/cluster/savedview"
 	"github.com/sallyport/sallyport/datapath/conntrack"
 	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/internal/safefile"
 	"github.com/sallyport/sallyport/vip/sourceroute"
@@ -61,14 +62,14 @@ type formerPartners struct {
 	// recoverFromConntrack adds them, and update moves them to kept.
 	recovered sync.Map
 
-	kept               []vipPartner                 // the current former partners
-	pruneIntervalStart time.Time                    // when the interval until the next pruning began
-	routes             map[bool][]sourceroute.Route // by address family, the shared table's routes for the last plan
+	kept               []vipPartner                        // the current former partners
+	pruneIntervalStart time.Time                           // when the interval until the next pruning began
+	routes             map[inet.Family][]sourceroute.Route // by address family, the shared table's routes for the last plan
 }
 
 // load reads the former partners that the previous gateway process has saved.
 func (p *formerPartners) load() error {
-	p.pruneIntervalStart, p.routes = time.Now(), map[bool][]sourceroute.Route{}
+	p.pruneIntervalStart, p.routes = time.Now(), map[inet.Family][]sourceroute.Route{}
 	text, err := safefile.Read(p.file, savedview.MaxSize)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -82,18 +83,18 @@ func (p *formerPartners) load() error {
 // update maintains the list of former partners, and saves it. routes are the shared table's new kernel routes for one address
 // family. A partner is added if it has connections, and its kernel route has gone since the last call. Every pruneEvery, the
 // partners without connections are removed.
-func (p *formerPartners) update(v6 bool, routes []sourceroute.Route, now time.Time) error {
-	lostRoutes := sourceroute.Lost(p.routes[v6], routes)
+func (p *formerPartners) update(family inet.Family, routes []sourceroute.Route, now time.Time) error {
+	lostRoutes := sourceroute.Lost(p.routes[family], routes)
 	prune := len(p.kept) > 0 && now.Sub(p.pruneIntervalStart) >= pruneEvery
 	// Treat each recovered partner as if it had just lost its kernel route.
 	for f, iface := range p.recovered.Range {
-		if addr := f.(vipPartner).Partner; addr.Is6() == v6 {
+		if addr := f.(vipPartner).Partner; family.Has(addr) {
 			p.recovered.Delete(f)
 			lostRoutes = append(lostRoutes, sourceroute.Route{Dst: netip.PrefixFrom(addr, addr.BitLen()), Interface: iface.(string)})
 		}
 	}
 	if len(lostRoutes) == 0 && !prune {
-		p.routes[v6] = routes
+		p.routes[family] = routes
 		return nil
 	}
 	connectedPartners, err := p.connectedPartners()
@@ -108,7 +109,7 @@ func (p *formerPartners) update(v6 bool, routes []sourceroute.Route, now time.Ti
 		}
 	}
 	// Restart the interval after a pruning, and also if the list was empty, so that its first entries get a whole interval.
-	if p.routes[v6] = routes; prune || len(p.kept) == 0 {
+	if p.routes[family] = routes; prune || len(p.kept) == 0 {
 		p.pruneIntervalStart = now
 	}
 	if slices.Equal(kept, p.kept) {
@@ -121,11 +122,11 @@ func (p *formerPartners) update(v6 bool, routes []sourceroute.Route, now time.Ti
 
 // addToPlan makes the former partners get their kernel routes. For each, it adds a nameless EgressRoute to the plan, with the
 // partner as its only destination. It skips a partner that a real EgressRoute has again. The plan is of one address family.
-func (p *formerPartners) addToPlan(v6 bool, plan cluster.Plan) cluster.Plan {
+func (p *formerPartners) addToPlan(family inet.Family, plan cluster.Plan) cluster.Plan {
 	current := plan.Routes
 	plan.Routes = slices.Clip(current)
 	for _, f := range p.kept {
-		if f.Partner.IsValid() && f.Partner.Is6() == v6 && !f.isDestinationOf(current) {
+		if f.Partner.IsValid() && family.Has(f.Partner) && !f.isDestinationOf(current) {
 			to := cluster.Destination{CIDR: netip.PrefixFrom(f.Partner, f.Partner.BitLen())}
 			plan.Routes = append(plan.Routes, cluster.PlannedRoute{VIPs: []netip.Addr{f.VIP}, Destinations: []cluster.Destination{to}})
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
@@ -23,10 +24,10 @@ func TestAFormerPartnerKeepsItsWayWhileItHasConnections(t *testing.T) {
 	}
 	step := func(what string, routes []sourceroute.Route, after time.Duration, want int) {
 		t.Helper()
-		if err := p.update(false, routes, time.Now().Add(after)); err != nil {
+		if err := p.update(inet.IPv4, routes, time.Now().Add(after)); err != nil {
 			t.Fatal(err)
 		}
-		if got := p.addToPlan(false, cluster.Plan{}).Routes; len(got) != want {
+		if got := p.addToPlan(inet.IPv4, cluster.Plan{}).Routes; len(got) != want {
 			t.Errorf("%s: the added routes are %+v, want %d", what, got, want)
 		}
 	}
@@ -34,7 +35,7 @@ func TestAFormerPartnerKeepsItsWayWhileItHasConnections(t *testing.T) {
 	step("with the destination", []sourceroute.Route{{Dst: removed, Interface: "eth0"}}, 0, 0)
 	step("without it", nil, 0, 1)
 	another := cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "other", Destinations: []cluster.Destination{{CIDR: removed}}}}}
-	if got := p.addToPlan(false, another).Routes; len(got) != 1 {
+	if got := p.addToPlan(inet.IPv4, another).Routes; len(got) != 1 {
 		t.Errorf("a former partner overrides another route: %+v", got)
 	}
 	step("later", nil, pruneEvery, 1)

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/election"
 	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -104,7 +105,7 @@ func (s *service) resolveOrCopy(ctx context.Context, addr netip.Addr, currentRol
 // to which nodes send the VIP's tunnel packets (Inside).
 func (s *service) holderOf(addr netip.Addr) *holderapi.Client {
 	v, known := s.vipAt(addr)
-	from := s.env.TunnelEndpoint(v.Inside().Is6()) // this node's address of that family
+	from := s.env.TunnelEndpoint(inet.FamilyOf(v.Inside())) // this node's address of that family
 	if !known || !from.IsValid() {
 		return nil
 	}
@@ -118,17 +119,17 @@ func (s *service) holderOf(addr netip.Addr) *holderapi.Client {
 func (s *service) relay(calledVIP, addr, node netip.Addr) *holderapi.Client {
 	stored, _ := s.resolverOf.Load(addr)
 	resolver, _ := stored.(netip.Addr)
-	if !resolver.IsValid() || resolver.Is6() == calledVIP.Is6() || !s.nodeLacksFamily(node, resolver.Is6()) {
+	if !resolver.IsValid() || resolver.Is6() == calledVIP.Is6() || !s.nodeLacksFamily(node, inet.FamilyOf(resolver)) {
 		return nil
 	}
 	return s.holderOf(resolver)
 }
 
 // nodeLacksFamily reports whether the address belongs to a Node without an address of the family.
-func (s *service) nodeLacksFamily(node netip.Addr, v6 bool) bool {
+func (s *service) nodeLacksFamily(node netip.Addr, family inet.Family) bool {
 	snap, _ := s.env.Latest()
 	i := slices.IndexFunc(snap.Nodes, func(n cluster.Node) bool { return slices.Contains(n.Addrs, node) })
-	return i >= 0 && !slices.ContainsFunc(snap.Nodes[i].Addrs, func(a netip.Addr) bool { return a.Is6() == v6 })
+	return i >= 0 && !slices.ContainsFunc(snap.Nodes[i].Addrs, family.Has)
 }
 
 // vipAt returns the VIP with the address, if this gateway group has it.

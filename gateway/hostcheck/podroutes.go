@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -61,7 +62,7 @@ func podRouteProblems(env part.Env, vips []vip.VIP, plan cluster.Plan, egressMar
 	if len(unrouted) < len(sampledNodes) {
 		return []cluster.Problem{cluster.SomePodsUnrouted.On(object, message)}
 	}
-	p := cluster.AllPodsUnrouted.On(object, message).HarmingFamily(false)
+	p := cluster.AllPodsUnrouted.On(object, message).HarmingFamily(inet.IPv4)
 	p.Harm.Fault = p.Harm.Fault.WithSubject("pods") // tells it from other faults of the reverse-path filter
 	return []cluster.Problem{p}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -45,7 +46,7 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		}
 		p := cluster.RPFilterStrict.On(cluster.KindSysctl.Named("net.ipv4.conf."+iface+".rp_filter"), fmt.Sprintf(
 			"is 1 (or conf.all.rp_filter is), so packets from %s %s to VIP %s are dropped, "+
-				"because the route back uses another interface: set it to 2", senderKind, from, to)).HarmingFamily(false)
+				"because the route back uses another interface: set it to 2", senderKind, from, to)).HarmingFamily(inet.IPv4)
 		if strictness[iface] == vxlan.StrictWithoutAddress {
 			unnumbered = append(unnumbered, iface)
 			p = cluster.InterfaceUnnumbered.On(cluster.KindInterface.Named(iface), fmt.Sprintf(

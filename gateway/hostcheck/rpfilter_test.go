@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/e2e/netns"
 	"github.com/sallyport/sallyport/gateway/part"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/snat"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/sourceroute"
@@ -65,7 +66,7 @@ ip route add default via 192.0.2.254; sysctl -qw net.ipv4.conf.eth1.rp_filter=1`
 	}
 	named("by the host's routes", true)
 	routes := []sourceroute.Route{{Dst: prefix("203.0.113.0/24"), Interface: "eth1", Via: addr("198.51.100.254")}}
-	if err := applier.ApplyRoutes(t.Context(), sourceroute.Routes(env.SNAT.Tunnel, false, routes)); err != nil {
+	if err := applier.ApplyRoutes(t.Context(), sourceroute.Routes(env.SNAT.Tunnel, inet.IPv4, routes)); err != nil {
 		t.Fatal(err)
 	}
 	named("led out", false)

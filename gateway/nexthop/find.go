@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -34,11 +35,11 @@ type flow struct {
 type finder struct {
 	host       *layer2.Host
 	plan       cluster.Plan
-	vipAddrs   []netip.Addr                // the addresses of all VIPs
-	tunnel     int                         // the index of the tunnel device
-	marks      map[netip.Addr]uint32       // the fwmarks of the VIPs that have their own routing table
-	subnets    map[string][]netip.Prefix   // the host's addresses, by interface
-	samplePods map[bool]map[int]netip.Addr // by family (true: IPv6), one pod for each index of plan.Routes
+	vipAddrs   []netip.Addr                       // the addresses of all VIPs
+	tunnel     int                                // the index of the tunnel device
+	marks      map[netip.Addr]uint32              // the fwmarks of the VIPs that have their own routing table
+	subnets    map[string][]netip.Prefix          // the host's addresses, by interface
+	samplePods map[inet.Family]map[int]netip.Addr // by family, one pod for each index of plan.Routes
 
 	hops       map[lookup][]uplink.Hop
 	staticMACs map[int]map[netip.Addr]net.HardwareAddr // the MACs of static neighbour entries, by interface
@@ -64,14 +65,14 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 	}
 	f := &finder{
 		host: h, plan: plan, vipAddrs: vip.Addrs(vips), tunnel: h.Link(device).Index, marks: tunnel.OutwardMarks(rules), subnets: map[string][]netip.Prefix{},
-		samplePods: map[bool]map[int]netip.Addr{false: {}, true: {}}, hops: map[lookup][]uplink.Hop{}, staticMACs: map[int]map[netip.Addr]net.HardwareAddr{},
+		samplePods: map[inet.Family]map[int]netip.Addr{inet.IPv4: {}, inet.IPv6: {}}, hops: map[lookup][]uplink.Hop{}, staticMACs: map[int]map[netip.Addr]net.HardwareAddr{},
 	}
 	for _, i := range interfaces {
 		f.subnets[i.Name] = i.Prefixes
 	}
 	for _, pod := range plan.Pods {
 		for _, route := range pod.Routes {
-			f.samplePods[pod.Addr.Is6()][route] = pod.Addr
+			f.samplePods[inet.FamilyOf(pod.Addr)][route] = pod.Addr
 		}
 	}
 	for _, v := range vips {
@@ -126,7 +127,7 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 		}
 		for _, d := range route.Destinations {
 			if d.CIDR.Addr().Is6() == addr.Is6() {
-				flows = append(flows, flow{f.samplePods[addr.Is6()][i], d})
+				flows = append(flows, flow{f.samplePods[inet.FamilyOf(addr)][i], d})
 			}
 		}
 	}
@@ -152,7 +153,7 @@ func (f *finder) flows(addr netip.Addr) (flows []flow) {
 //
 // Package sourceroute chooses between the last two in the same way.
 func (f *finder) hopsOf(v vip.VIP, flow flow, ifindex int) []uplink.Hop {
-	to := uplink.DefaultRouteProbe(v.Addr.Is6()) // for /0: an address that only a default route should match
+	to := uplink.DefaultRouteProbe(inet.FamilyOf(v.Addr)) // for /0: an address that only a default route should match
 	if flow.to.CIDR.Bits() > 0 {
 		to = flow.to.Samples()[0] // an address of the destination
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -33,7 +34,7 @@ func (f *finder) hopsByRoute(v vip.VIP) (hopsByRoute []routeHops) {
 				continue
 			}
 			// Ask the kernel for the next hops of a sample packet, from one of the route's pods to the destination.
-			for _, hop := range f.hopsOf(v, flow{f.samplePods[v.Addr.Is6()][i], d}, index) {
+			for _, hop := range f.hopsOf(v, flow{f.samplePods[inet.FamilyOf(v.Addr)][i], d}, index) {
 				if !hop.Router.IsValid() && d.CIDR.IsSingleIP() {
 					hop.Router = d.CIDR.Addr()
 				}

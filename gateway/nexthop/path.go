@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -43,8 +44,8 @@ type path struct {
 
 // link is an interface with one of the two neighbour protocols.
 type link struct {
-	index int
-	v6    bool
+	index  int
+	family inet.Family
 }
 
 // paths returns the VIP's path to each of the next hops. It skips those whose interface uses neither ARP nor NDP. from is the
@@ -57,8 +58,8 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 		if !resolves || slices.Contains(f.vipAddrs, hop.Router) {
 			continue
 		}
-		p := path{link: link{hop.Index, hop.Router.Is6()}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, block: v.Block, usesVIPItself: usesVIPItself, subnets: f.subnets[iface]}
-		if !v.Routed && from.Is6() == p.v6 {
+		p := path{link: link{hop.Index, inet.FamilyOf(hop.Router)}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, block: v.Block, usesVIPItself: usesVIPItself, subnets: f.subnets[iface]}
+		if !v.Routed && p.family.Has(from) {
 			p.From = from
 		}
 		f.chooseSource(&p)
@@ -79,11 +80,11 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 // routers ignore ARP from outside their subnet, whereas a neighbour solicitation may have any source. For IPv6 only a global
 // address makes an answer certain, because a link-local one may still be tentative.
 func (f *finder) chooseSource(p *path) {
-	p.surelyAnswersVIP = p.v6
+	p.surelyAnswersVIP = p.family == inet.IPv6
 	for _, subnet := range f.subnets[p.iface] {
 		switch ownAddr := subnet.Addr(); {
-		case ownAddr.Is6() != p.v6 || slices.Contains(f.vipAddrs, ownAddr): // of the other family, or a VIP
-		case p.v6:
+		case !p.family.Has(ownAddr) || slices.Contains(f.vipAddrs, ownAddr): // of the other family, or a VIP
+		case p.family == inet.IPv6:
 			p.surelyAnswersOwn = p.surelyAnswersOwn || ownAddr.IsGlobalUnicast()
 			if ownAddr.IsGlobalUnicast() && !p.ownAddr6.IsValid() {
 				p.ownAddr6 = ownAddr

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // PingProblems reports the IPv4 next hops that reply to a ping from this host's own address, but not from a VIP that it holds.
@@ -19,7 +20,7 @@ func (w *Watch) PingProblems(ctx context.Context) []cluster.Problem {
 	w.mu.Lock()
 	// A path is one next hop (Hop) of one VIP. From is the VIP's address on that link, and ownAddr is this host's own address
 	// there.
-	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.v6 || !p.ownAddr.IsValid() || !w.holds(p.From) })
+	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.family == inet.IPv6 || !p.ownAddr.IsValid() || !w.holds(p.From) })
 	w.mu.Unlock()
 	problems := make([]cluster.Problem, len(paths))
 	var pinging sync.WaitGroup

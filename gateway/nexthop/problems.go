@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/uplink"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -99,7 +100,7 @@ func (p path) explain(verdict vip.Verdict, replyMAC string) string {
 			p.Hop, p.iface, replyMAC, p.staticEntryMAC)
 	}
 	protocol := "ARP requests"
-	if p.v6 {
+	if p.family == inet.IPv6 {
 		protocol = "neighbour solicitations"
 	}
 	if verdict == vip.Refused {
@@ -117,7 +118,7 @@ func (w *Watch) Routers(addr netip.Addr) (routers []uplink.Hop) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.paths {
-		if p.vip == addr && p.mustAnswer && p.v6 == addr.Is6() && (p.From == addr || !p.From.IsValid()) {
+		if p.vip == addr && p.mustAnswer && p.family.Has(addr) && (p.From == addr || !p.From.IsValid()) {
 			routers = append(routers, uplink.Hop{Index: p.index, Router: p.Hop})
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -217,7 +218,7 @@ func (w *Watch) pathTo(n neighbour) (p path, found bool) {
 
 // recordAnswer credits a next hop's reply to the request from the VIP, or to that from the host's own address.
 func (w *Watch) recordAnswer(a layer2.Answer) {
-	n := neighbour{link{a.Index, a.From.Is6()}, a.From}
+	n := neighbour{link{a.Index, inet.FamilyOf(a.From)}, a.From}
 	p, found := w.pathTo(n)
 	switch {
 	case !found:
@@ -226,7 +227,7 @@ func (w *Watch) recordAnswer(a layer2.Answer) {
 		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From, From: a.To})
 	// Otherwise the reply may be to the host's own request. An NDP reply always counts. An ARP reply may be a broadcast that is
 	// meant for another host, so it counts only if it is to this host's own address, or to 0.0.0.0.
-	case n.v6 || a.To == p.ownAddr || a.To.IsUnspecified():
+	case n.family == inet.IPv6 || a.To == p.ownAddr || a.To.IsUnspecified():
 		w.nextHopProbers[n.link].Answered(vip.Request{Hop: a.From})
 	default:
 		return

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/flows"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
@@ -54,7 +55,7 @@ func (p *replicator) noteDeletion(f flows.Flow) {
 	switch {
 	case gone: // the entry is not needed any more
 	// It is routine if the flow's pod is on this node, or if the flow is an inbound one (a callback) to a UDP Service.
-	case node == p.mirror.TunnelEndpoint(f.Pod().Is6()), f.Callback() && cluster.Protocol(f.Protocol) == cluster.UDP:
+	case node == p.mirror.TunnelEndpoint(inet.FamilyOf(f.Pod())), f.Callback() && cluster.Protocol(f.Protocol) == cluster.UDP:
 		p.planRoutineResync()
 	default:
 		p.noteDamage()

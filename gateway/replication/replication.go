@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/gateway/replication/stream"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
@@ -50,7 +51,7 @@ type Config struct {
 	Mask         uint32               // the mask of the marks in PolicyRoutes
 
 	// TunnelEndpoint returns this node's VXLAN endpoint address in an address family.
-	TunnelEndpoint func(v6 bool) netip.Addr
+	TunnelEndpoint func(family inet.Family) netip.Addr
 
 	Election Election
 	Members  func() []gossip.Member

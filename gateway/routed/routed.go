@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/gateway/arp"
 	"github.com/sallyport/sallyport/gateway/holder"
 	"github.com/sallyport/sallyport/host/task"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
@@ -187,10 +188,11 @@ func (a *Announcer) syncSegment() error {
 	if installed {
 		err = errors.Join(err, a.resolveHolders(device), a.countDetours(now))
 	}
-	// defaults has the interfaces of the default route of IPv4 (key false) and of IPv6 (key true).
-	uplinkFaults, defaults := map[netip.Addr]string{}, map[bool][]string{false: defaultUplinks(false), true: defaultUplinks(true)}
+	// defaults has the interfaces of each family's default route.
+	defaults := map[inet.Family][]string{inet.IPv4: defaultUplinks(inet.IPv4), inet.IPv6: defaultUplinks(inet.IPv6)}
+	uplinkFaults := map[netip.Addr]string{}
 	for _, v := range a.env.VIPs {
-		uplinkFaults[v.Addr] = a.uplinkFault(v, defaults[v.Addr.Is6()])
+		uplinkFaults[v.Addr] = a.uplinkFault(v, defaults[inet.FamilyOf(v.Addr)])
 	}
 	failure := ""
 	if err != nil {
@@ -228,7 +230,7 @@ func (a *Announcer) layout(d segment.Device, nodes nodeMACs, alone bool) relay.L
 // findExit records the interface and router by which a cloud VIP's packets leave this host. It keeps the former ones while the
 // host has no default route.
 func (a *Announcer) findExit(v vip.VIP) {
-	hop, iface, found := uplink.Default(&netlink.Handle{}, v.Addr.Is6(), v.Uplink)
+	hop, iface, found := uplink.Default(&netlink.Handle{}, inet.FamilyOf(v.Addr), v.Uplink)
 	if v.Gateway.IsValid() {
 		hop.Router = v.Gateway
 	}
@@ -249,8 +251,8 @@ func (a *Announcer) resolveHolders(d segment.Device) (err error) {
 }
 
 // defaultUplinks returns the interfaces of the default route that the kernel uses now.
-func defaultUplinks(v6 bool) (names []string) {
-	for _, hop := range uplink.Hops(uplink.DefaultRouteProbe(v6), 0) {
+func defaultUplinks(family inet.Family) (names []string) {
+	for _, hop := range uplink.Hops(uplink.DefaultRouteProbe(family), 0) {
 		if link, err := netlink.LinkByIndex(hop.Index); err == nil {
 			names = append(names, link.Attrs().Name)
 		}
@@ -265,7 +267,7 @@ func (a *Announcer) uplinkFault(v vip.VIP, uplinks []string) string {
 		return "this host has no default route for the VIP's uplink: add one, or name the router with gateway= in --vip"
 	}
 	switch {
-	case v.DefaultUplink && !uplink.HasDefault(&netlink.Handle{}, v.Addr.Is6(), v.Uplink):
+	case v.DefaultUplink && !uplink.HasDefault(&netlink.Handle{}, inet.FamilyOf(v.Addr), v.Uplink):
 		// v.Uplink was chosen for its default route, and has lost that route.
 		uplinks = nil
 	case v.Uplink != "":

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Applied records the result of each apply, for the status and the readiness check. An apply is one run that writes the rules for
@@ -83,8 +84,8 @@ func (a *Applied) Finished() bool {
 }
 
 // FamilyError returns the last run's error that affects the traffic of one address family, or nil.
-func (a *Applied) FamilyError(v6 bool) error {
+func (a *Applied) FamilyError(family inet.Family) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.errByFamily.Of(v6)
+	return a.errByFamily.Of(family)
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestAnErrorOfOneFamilyDoesNotHarmTheOther(t *testing.T) {
@@ -18,10 +20,10 @@ func TestAnErrorOfOneFamilyDoesNotHarmTheOther(t *testing.T) {
 	} {
 		a := NewApplied(func(time.Duration, error) {})
 		first, _ := a.Run(t.Context(), func(context.Context) error { return c.err })
-		if first != c.finished || a.Finished() != c.finished || (a.FamilyError(false) != nil) != c.harmsIPv4 {
-			t.Errorf("%s: first %t, finished %t, IPv4 is harmed by %v", name, first, a.Finished(), a.FamilyError(false))
+		if first != c.finished || a.Finished() != c.finished || (a.FamilyError(inet.IPv4) != nil) != c.harmsIPv4 {
+			t.Errorf("%s: first %t, finished %t, IPv4 is harmed by %v", name, first, a.Finished(), a.FamilyError(inet.IPv4))
 		}
-		if a.FamilyError(true) == nil || a.Ready() == nil || a.Last().Error != c.err.Error() {
+		if a.FamilyError(inet.IPv6) == nil || a.Ready() == nil || a.Last().Error != c.err.Error() {
 			t.Errorf("%s: the error is lost: %+v", name, a.Last())
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/portowner"
 	"github.com/sallyport/sallyport/internal/reconcile"
@@ -48,15 +49,15 @@ type Applier struct {
 	Port   uint16      // of the tunnel
 	Tables tunnel.Plan // only FirstTable and LastTable are used: the routing tables that this process owns
 
-	removed map[bool]bool // by family (true: IPv6), whether all our state has been removed
+	removed map[inet.Family]bool // by family, whether all our state has been removed
 }
 
 // ApplyResult is the result of Applier.Apply.
 type ApplyResult struct {
 	Errors FamilyErrors
-	// Written has the families (true: IPv6) whose nftables rules the kernel has accepted, and Rejected those whose rules it has
+	// Written has the families whose nftables rules the kernel has accepted, and Rejected those whose rules it has
 	// not. Accepted rules fail closed even if the tunnel could not be set up: they drop the packets that cannot enter it.
-	Written, Rejected map[bool]bool
+	Written, Rejected map[inet.Family]bool
 	// MayLeak is true if the kernel has neither the agent's rules nor a fail-closed fallback for a family. Selected pods may
 	// then use the node's IP.
 	MayLeak bool
@@ -71,30 +72,30 @@ func (c ApplyResult) MustStop() bool {
 // Apply brings the wanted state into the kernel. For a family of which nothing is wanted it removes our state,
 // including what an earlier run left. It calls applied, if not nil, for each family whose rules are in place. It does not
 // call applied for a family that has no tunnel by design (Wanted.NoTunnel), or because the host lacks IPv6.
-func (c *Applier) Apply(ctx context.Context, f Families, applied func(v6 bool)) ApplyResult {
+func (c *Applier) Apply(ctx context.Context, f Families, applied func(family inet.Family)) ApplyResult {
 	// This is the first Apply.
 	if c.removed == nil {
-		c.removed = map[bool]bool{}
+		c.removed = map[inet.Family]bool{}
 		if !c.Tunnel.HasDevice() {
 			f = Families{c.guardNewDevice(ctx, f.Four), c.guardNewDevice(ctx, f.Six)}
 		}
 	}
-	result := ApplyResult{Written: map[bool]bool{}, Rejected: map[bool]bool{}}
-	for _, v6 := range []bool{false, true} {
+	result := ApplyResult{Written: map[inet.Family]bool{}, Rejected: map[inet.Family]bool{}}
+	for _, family := range inet.Families {
 		w := f.Four
-		if v6 {
+		if family == inet.IPv6 {
 			w = f.Six
 		}
 		switch {
 		case w != nil:
-			c.removed[v6] = false
-			result.Errors.Add(v6, c.apply(ctx, *w, &result, applied))
-		case !c.removed[v6]:
-			err := c.remove(ctx, v6)
-			c.removed[v6] = err == nil
-			result.Errors.Add(v6, err)
+			c.removed[family] = false
+			result.Errors.Add(family, c.apply(ctx, *w, &result, applied))
+		case !c.removed[family]:
+			err := c.remove(ctx, family)
+			c.removed[family] = err == nil
+			result.Errors.Add(family, err)
 		}
-		result.Errors.Add(v6, c.Tunnel.Repair(ctx, v6)) // restores the routes that were applied separately, by ApplyRoutes
+		result.Errors.Add(family, c.Tunnel.Repair(ctx, family)) // restores the routes that were applied separately, by ApplyRoutes
 	}
 	return result
 }
@@ -114,16 +115,16 @@ func (c *Applier) guardNewDevice(ctx context.Context, w *Wanted) *Wanted {
 // apply sets up the tunnel first, then the rules that send packets into it. The rules are applied even if the tunnel failed,
 // because they also keep packets from leaving any other way. After each step, reconcile.Progress tells the calling loop that
 // this run does not hang.
-func (c *Applier) apply(ctx context.Context, w Wanted, result *ApplyResult, applied func(v6 bool)) error {
+func (c *Applier) apply(ctx context.Context, w Wanted, result *ApplyResult, applied func(family inet.Family)) error {
 	if w.NoTunnel {
-		return errors.Join(c.applyRules(ctx, w, result), c.removeTunnel(ctx, w.Table.IPv6))
+		return errors.Join(c.applyRules(ctx, w, result), c.removeTunnel(ctx, w.Table.Family))
 	}
 	tunnelErr := portowner.PortTaken(c.Tunnel.Apply(ctx, w.Tunnel), "udp", c.Port) // names the process, if the port is in use
 	reconcile.Progress(ctx)
 	rulesErr := c.applyRules(ctx, w, result)
 	reconcile.Progress(ctx)
 	if rulesErr == nil && applied != nil && !errors.Is(tunnelErr, vxlan.ErrNoIPv6) {
-		applied(w.Table.IPv6)
+		applied(w.Table.Family)
 	}
 	return errors.Join(tunnelErr, rulesErr)
 }
@@ -131,18 +132,18 @@ func (c *Applier) apply(ctx context.Context, w Wanted, result *ApplyResult, appl
 func (c *Applier) applyRules(ctx context.Context, w Wanted, result *ApplyResult) error {
 	err := c.Filter.Apply(ctx, c.Tunnel, w)
 	if rejected := (rejection{}); errors.As(err, &rejected) {
-		result.Rejected[w.Table.IPv6] = true
+		result.Rejected[w.Table.Family] = true
 		result.MayLeak = result.MayLeak || rejected.mayLeak
 	} else {
-		result.Written[w.Table.IPv6] = true
+		result.Written[w.Table.Family] = true
 	}
 	return err
 }
 
-func (c *Applier) remove(ctx context.Context, v6 bool) error {
-	return errors.Join(c.Filter.Remove(ctx, c.Tunnel, v6), c.removeTunnel(ctx, v6))
+func (c *Applier) remove(ctx context.Context, family inet.Family) error {
+	return errors.Join(c.Filter.Remove(ctx, c.Tunnel, family), c.removeTunnel(ctx, family))
 }
 
-func (c *Applier) removeTunnel(ctx context.Context, v6 bool) error {
-	return c.Tunnel.Remove(ctx, tunnel.Plan{IPv6: v6, FirstTable: c.Tables.FirstTable, LastTable: c.Tables.LastTable})
+func (c *Applier) removeTunnel(ctx context.Context, family inet.Family) error {
+	return c.Tunnel.Remove(ctx, tunnel.Plan{Family: family, FirstTable: c.Tables.FirstTable, LastTable: c.Tables.LastTable})
 }

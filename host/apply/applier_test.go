@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestBothFamiliesHaveRulesBeforeTheTunnelDeviceExists(t *testing.T) {
@@ -35,7 +36,7 @@ func TestBothFamiliesHaveRulesBeforeTheTunnelDeviceExists(t *testing.T) {
 	}
 	want := func(end string) *Wanted {
 		addr := netip.MustParseAddr(end)
-		node := steer.Node{Tunnel: cfg, IPv6: addr.Is6()}
+		node := steer.Node{Tunnel: cfg, Family: inet.FamilyOf(addr)}
 		return &Wanted{Tunnel: cfg.AgentPlan(addr, nil), Table: node.Table(), Node: &node}
 	}
 	c := Applier{Tunnel: device, Filter: filter}

@@ -1,14 +1,18 @@
 package apply
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/sallyport/sallyport/internal/inet"
+)
 
 // FamilyErrors are errors that each concern only one address family. An apply (one run of writing the rules to the kernel) that
 // returns them has run all of its steps, so the traffic of a family without an error is unharmed.
 type FamilyErrors struct{ Four, Six error }
 
 // Add adds an error, which may be nil, to a family.
-func (f *FamilyErrors) Add(v6 bool, err error) {
-	if v6 {
+func (f *FamilyErrors) Add(family inet.Family, err error) {
+	if family == inet.IPv6 {
 		f.Six = errors.Join(f.Six, err)
 	} else {
 		f.Four = errors.Join(f.Four, err)
@@ -16,8 +20,8 @@ func (f *FamilyErrors) Add(v6 bool, err error) {
 }
 
 // Of returns a family's error.
-func (f FamilyErrors) Of(v6 bool) error {
-	if v6 {
+func (f FamilyErrors) Of(family inet.Family) error {
+	if family == inet.IPv6 {
 		return f.Six
 	}
 	return f.Four

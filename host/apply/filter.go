@@ -19,6 +19,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel/prohibit"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
@@ -37,10 +38,10 @@ type Filter struct {
 	table          string
 	applier        *nft.Applier
 	guard          *nft.Applier // keeps the guard; nil on a gateway, and if the kernel needs or allows no guard
-	guardErrors    sync.Map     // by family (true: IPv6), why the kernel has rejected the guard
+	guardErrors    sync.Map     // by family, why the kernel has rejected the guard
 	log            *slog.Logger
-	fallbackAbsent map[bool]bool // by family (true: IPv6), whether the fallback table is known to be absent
-	hostFirewall   *firewall     // the accept rules in the host's firewall
+	fallbackAbsent map[inet.Family]bool // by family, whether the fallback table is known to be absent
+	hostFirewall   *firewall            // the accept rules in the host's firewall
 }
 
 // OpenFilter returns a Filter for the named table. holderAPIPort is the TCP port at which holders answer agents (--names-port).
@@ -60,7 +61,7 @@ func OpenFilter(table string, tunnel tunnel.Config, holderAPIPort uint16, log *s
 		guard = applier.Transient() // nil except on Linux 5.12 to 6.8
 	}
 	return &Filter{
-		table: table, applier: applier, guard: guard, log: log, fallbackAbsent: map[bool]bool{},
+		table: table, applier: applier, guard: guard, log: log, fallbackAbsent: map[inet.Family]bool{},
 		hostFirewall: newFirewall(hostfirewall.Accepts{Table: table, Tunnel: tunnel, HolderAPIPort: holderAPIPort}, applier, log),
 	}, nil
 }
@@ -75,7 +76,7 @@ func (f *Filter) Apply(ctx context.Context, routes *vxlan.Applier, w Wanted) err
 		}
 	}
 	f.hostFirewall.want(w.Table)
-	return errors.Join(f.applyGuard(ctx, w.Node), f.removeFallback(ctx, routes, w.Table.IPv6))
+	return errors.Join(f.applyGuard(ctx, w.Node), f.removeFallback(ctx, routes, w.Table.Family))
 }
 
 // applyGuard updates the guard. If that fails, it removes the guard, and Problems reports it. The node works without a guard, but
@@ -86,20 +87,20 @@ func (f *Filter) applyGuard(ctx context.Context, node *steer.Node) error {
 	}
 	err := f.guard.Apply(ctx, node.Guard())
 	if err == nil {
-		f.guardErrors.Delete(node.IPv6)
+		f.guardErrors.Delete(node.Family)
 		return nil
 	}
 	f.log.Warn("selected pods will use the node's IP for a moment if other software flushes nftables", "error", err)
-	defer f.guardErrors.Store(node.IPv6, err)
-	return f.removeGuard(ctx, node.IPv6)
+	defer f.guardErrors.Store(node.Family, err)
+	return f.removeGuard(ctx, node.Family)
 }
 
-func (f *Filter) removeGuard(ctx context.Context, v6 bool) error {
+func (f *Filter) removeGuard(ctx context.Context, family inet.Family) error {
 	if f.guard == nil {
 		return nil
 	}
-	f.guardErrors.Delete(v6)
-	return f.guard.Remove(ctx, steer.GuardName, v6)
+	f.guardErrors.Delete(family)
+	return f.guard.Remove(ctx, steer.GuardName, family)
 }
 
 // rejection is the error for a table that the kernel has rejected.
@@ -117,7 +118,7 @@ func (f *Filter) failClosed(ctx context.Context, routes *vxlan.Applier, node *st
 	if f.table != steer.TableName || ctx.Err() != nil || errors.Is(applyErr, nft.ErrNotPermitted) {
 		return rejection{applyErr, f.table == steer.TableName}
 	}
-	f.fallbackAbsent[node.IPv6] = false
+	f.fallbackAbsent[node.Family] = false
 	consequence, failsClosed := f.installSubstitute(ctx, routes, node) // before Explain, whose probes take time
 	return rejection{fmt.Errorf("%w; %s", f.Explain(ctx, applyErr), consequence), !failsClosed}
 }
@@ -128,11 +129,11 @@ func (f *Filter) installSubstitute(ctx context.Context, routes *vxlan.Applier, n
 	cfg := f.hostFirewall.accepts.Tunnel
 	if f.applier.Apply(ctx, node.Fallback()) == nil {
 		// An empty plan removes the prohibit routes of an earlier attempt. If they stay, they only block more.
-		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, node.IPv6, nil, nil))
+		_ = routes.ApplyRoutes(ctx, prohibit.Plan(cfg, node.Family, nil, nil))
 		return "selected pods' connections that are not steered yet are rejected", true
 	}
 	sources, destinations := node.BlockedCIDRs()
-	if err := routes.ApplyRoutes(ctx, prohibit.Plan(cfg, node.IPv6, sources, destinations)); err != nil {
+	if err := routes.ApplyRoutes(ctx, prohibit.Plan(cfg, node.Family, sources, destinations)); err != nil {
 		return "selected pods may use the node's IP as their source: " + err.Error(), false
 	}
 	return "the routes' destinations are blocked by prohibit routes", true
@@ -150,24 +151,24 @@ func (f *Filter) Explain(ctx context.Context, err error) error {
 }
 
 // removeFallback removes what failClosed installed, also in an earlier process.
-func (f *Filter) removeFallback(ctx context.Context, routes *vxlan.Applier, v6 bool) error {
-	if f.table != steer.TableName || f.fallbackAbsent[v6] {
+func (f *Filter) removeFallback(ctx context.Context, routes *vxlan.Applier, family inet.Family) error {
+	if f.table != steer.TableName || f.fallbackAbsent[family] {
 		return nil
 	}
-	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, v6), routes.ApplyRoutes(ctx, prohibit.Plan(f.hostFirewall.accepts.Tunnel, v6, nil, nil)))
-	f.fallbackAbsent[v6] = err == nil
+	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, family), routes.ApplyRoutes(ctx, prohibit.Plan(f.hostFirewall.accepts.Tunnel, family, nil, nil)))
+	f.fallbackAbsent[family] = err == nil
 	return err
 }
 
 // Remove takes one address family's table out of the kernel.
-func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, v6 bool) error {
-	f.hostFirewall.want(netfilter.Table{IPv6: v6})
-	return errors.Join(f.applier.Remove(ctx, f.table, v6), f.removeGuard(ctx, v6), f.removeFallback(ctx, routes, v6))
+func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, family inet.Family) error {
+	f.hostFirewall.want(netfilter.Table{Family: family})
+	return errors.Join(f.applier.Remove(ctx, f.table, family), f.removeGuard(ctx, family), f.removeFallback(ctx, routes, family))
 }
 
 // RemoveBystanderGuard removes the CNI plugin's tables, if there are any.
 func (f *Filter) RemoveBystanderGuard(ctx context.Context) error {
-	return errors.Join(f.applier.Remove(ctx, steer.BystanderGuardName, false), f.applier.Remove(ctx, steer.BystanderGuardName, true))
+	return errors.Join(f.applier.Remove(ctx, steer.BystanderGuardName, inet.IPv4), f.applier.Remove(ctx, steer.BystanderGuardName, inet.IPv6))
 }
 
 // Run keeps the accept rules in the host's own firewall, until the context ends. The rules then stay, as the table
@@ -198,8 +199,8 @@ func (f *Filter) Dropped(ctx context.Context, onlyIfAllDropped bool) []doctor.Dr
 // added, or the firewall drops everything.
 func (f *Filter) Problems() []cluster.Problem {
 	problems := f.hostFirewall.problems()
-	for _, v6 := range []bool{false, true} {
-		if err, rejected := f.guardErrors.Load(v6); rejected {
+	for _, family := range inet.Families {
+		if err, rejected := f.guardErrors.Load(family); rejected {
 			problems = append(problems, cluster.GuardTableMissing.On(cluster.Object{Name: "nftables table " + steer.GuardName},
 				fmt.Sprintf(
 					"is missing, so selected pods use the node's IP for a moment if other software flushes nftables: %v: "+
@@ -234,7 +235,7 @@ func (f *Filter) Notes() []cluster.Problem { return f.hostFirewall.notes() }
 // for the addresses in about.
 func (f *Filter) Pending(ctx context.Context, table netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
 	found, err := f.applier.Pending(ctx, table, about)
-	return append(found, f.hostFirewall.pending(ctx, table.IPv6)...), err
+	return append(found, f.hostFirewall.pending(ctx, table.Family)...), err
 }
 
 // Missing returns the features that the rules need and the kernel lacks. It ignores a failure to probe, because Apply

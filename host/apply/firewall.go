@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/hostfirewall"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/reconcile"
@@ -36,16 +37,16 @@ type firewall struct {
 	log          *slog.Logger
 	loop         *reconcile.Loop
 	skipCounters atomic.Bool // the table of drop counters is not wanted; see Filter.SkipDropCounters
-	// keepsCounters has the families (true: IPv6) whose table of drop counters the loop maintains. A host's agent and gateway
+	// keepsCounters has the families whose table of drop counters the loop maintains. A host's agent and gateway
 	// share that table, and only its owner can update it. The other process may need it even if this one has no more traffic, so
 	// a family is never removed from the map.
-	keepsCounters map[bool]bool
+	keepsCounters map[inet.Family]bool
 
 	mu                 sync.Mutex
-	needsAccepts       map[bool]bool         // by family, whether Sallyport's table lets any connection through
-	vips               map[bool][]netip.Addr // by family: the addresses that nodes tunnel to
-	prefilteredDevices map[bool][]string     // by family: devices whose packets the CNI has already filtered
-	losses             map[bool]*losses      // by family
+	needsAccepts       map[inet.Family]bool         // by family, whether Sallyport's table lets any connection through
+	vips               map[inet.Family][]netip.Addr // by family: the addresses that nodes tunnel to
+	prefilteredDevices map[inet.Family][]string     // by family: devices whose packets the CNI has already filtered
+	losses             map[inet.Family]*losses      // by family
 	// suspectedAfter has, by a counter's name, the start of the last period in which that counter rose while the firewall dropped
 	// pods' packets.
 	suspectedAfter map[string]time.Time
@@ -79,8 +80,8 @@ var lossHooks = [...]netfilter.Hook{
 
 func newFirewall(accepts hostfirewall.Accepts, applier *nft.Applier, log *slog.Logger) *firewall {
 	w := &firewall{
-		accepts: accepts, applier: applier, log: log, keepsCounters: map[bool]bool{}, suspectedAfter: map[string]time.Time{},
-		needsAccepts: map[bool]bool{}, vips: map[bool][]netip.Addr{}, prefilteredDevices: map[bool][]string{}, losses: map[bool]*losses{false: {}, true: {}},
+		accepts: accepts, applier: applier, log: log, keepsCounters: map[inet.Family]bool{}, suspectedAfter: map[string]time.Time{},
+		needsAccepts: map[inet.Family]bool{}, vips: map[inet.Family][]netip.Addr{}, prefilteredDevices: map[inet.Family][]string{}, losses: map[inet.Family]*losses{inet.IPv4: {}, inet.IPv6: {}},
 	}
 	w.loop = reconcile.New("firewall", log, w.reconcileOnce)
 	w.loop.Resync = firewallEvery
@@ -98,9 +99,9 @@ func (w *firewall) want(table netfilter.Table) {
 	passesTraffic := slices.ContainsFunc(table.Classifiers, func(c netfilter.Classifier) bool { return len(c.Sources) > 0 }) ||
 		slices.ContainsFunc(table.Chains, func(c netfilter.Chain) bool { return slices.ContainsFunc(c.Rules, setsConnMark) })
 	w.mu.Lock()
-	before, known := w.needsAccepts[table.IPv6]
-	same := known && before == passesTraffic && slices.Equal(w.vips[table.IPv6], table.VIPs)
-	w.needsAccepts[table.IPv6], w.vips[table.IPv6], w.prefilteredDevices[table.IPv6] = passesTraffic, table.VIPs, table.PrefilteredDevices
+	before, known := w.needsAccepts[table.Family]
+	same := known && before == passesTraffic && slices.Equal(w.vips[table.Family], table.VIPs)
+	w.needsAccepts[table.Family], w.vips[table.Family], w.prefilteredDevices[table.Family] = passesTraffic, table.VIPs, table.PrefilteredDevices
 	w.mu.Unlock()
 	if !same {
 		w.loop.Kick()
@@ -121,27 +122,27 @@ func (w *firewall) reconcileOnce(ctx context.Context) error {
 	if w.port.Number != 0 {
 		failure = w.port.Keep(ctx)
 	}
-	for ipv6, passesTraffic := range needsAccepts {
+	for family, passesTraffic := range needsAccepts {
 		accepts := w.accepts
-		accepts.Inlets = prefilteredDevices[ipv6]
-		err := accepts.Keep(ctx, ipv6, passesTraffic, vips[ipv6]...)
-		w.keepsCounters[ipv6] = w.keepsCounters[ipv6] || (passesTraffic && !w.skipCounters.Load())
-		if w.keepsCounters[ipv6] {
-			err = errors.Join(err, w.keepCounting(ctx, ipv6))
+		accepts.Inlets = prefilteredDevices[family]
+		err := accepts.Keep(ctx, family, passesTraffic, vips[family]...)
+		w.keepsCounters[family] = w.keepsCounters[family] || (passesTraffic && !w.skipCounters.Load())
+		if w.keepsCounters[family] {
+			err = errors.Join(err, w.keepCounting(ctx, family))
 		}
 		switch {
 		case err != nil:
 			failure = err
-		case ipv6 && !passesTraffic && !w.keepsCounters[ipv6]: // most hosts never have an IPv6 route
-			w.forget(ipv6)
+		case family == inet.IPv6 && !passesTraffic && !w.keepsCounters[family]: // most hosts never have an IPv6 route
+			w.forget(family)
 		}
 	}
 	w.count(ctx)
 	return failure
 }
 
-func (w *firewall) keepCounting(ctx context.Context, ipv6 bool) error {
-	err := w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, ipv6))
+func (w *firewall) keepCounting(ctx context.Context, family inet.Family) error {
+	err := w.applier.Apply(ctx, hostfirewall.Counting(w.accepts.Tunnel, family))
 	if errors.Is(err, nft.ErrNotPermitted) { // the host's other program owns the table, and keeps it
 		return nil
 	}
@@ -151,7 +152,7 @@ func (w *firewall) keepCounting(ctx context.Context, ipv6 bool) error {
 // pending returns the accept rules and counters of a family that are missing in the kernel. It returns nothing if the last
 // attempt to add them has failed, because the host's own rules may well accept the traffic. The method problems reports that
 // failure.
-func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pending) {
+func (w *firewall) pending(ctx context.Context, family inet.Family) (found []netfilter.Pending) {
 	if w.loop.Err() != nil {
 		return nil
 	}
@@ -159,28 +160,28 @@ func (w *firewall) pending(ctx context.Context, ipv6 bool) (found []netfilter.Pe
 		found = w.port.Pending(ctx)
 	}
 	w.mu.Lock()
-	needsAccepts := w.needsAccepts[ipv6]
-	vips := w.vips[ipv6]
+	needsAccepts := w.needsAccepts[family]
+	vips := w.vips[family]
 	accepts := w.accepts
-	accepts.Inlets = w.prefilteredDevices[ipv6]
+	accepts.Inlets = w.prefilteredDevices[family]
 	w.mu.Unlock()
 	if !needsAccepts {
 		return found
 	}
-	found = append(found, accepts.Pending(ctx, ipv6, vips...)...)
+	found = append(found, accepts.Pending(ctx, family, vips...)...)
 	if w.skipCounters.Load() {
 		return found
 	}
-	counters, _ := w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, ipv6), nil) // reconcileOnce reports a failure
+	counters, _ := w.applier.Pending(ctx, hostfirewall.Counting(accepts.Tunnel, family), nil) // reconcileOnce reports a failure
 	return append(found, counters...)
 }
 
 // forget stops checking a family that needs no accept rules.
-func (w *firewall) forget(ipv6 bool) {
+func (w *firewall) forget(family inet.Family) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.needsAccepts[ipv6] {
-		delete(w.needsAccepts, ipv6)
+	if !w.needsAccepts[family] {
+		delete(w.needsAccepts, family)
 	}
 }
 
@@ -191,7 +192,7 @@ func (w *firewall) problems() []cluster.Problem {
 	if err := w.loop.Err(); err != nil {
 		problems = append(problems, cluster.FirewallNotOpened.On(doctor.HostFirewall, err.Error()+": will retry"))
 	}
-	if w.needsAccepts[true] {
+	if w.needsAccepts[inet.IPv6] {
 		problems = append(problems, w.reversePathProblems()...)
 	}
 	for _, d := range w.describeDrops(func(l *losses, kind int) bool {
@@ -218,10 +219,10 @@ func (w *firewall) fromNodes(l *losses) bool {
 // affectedTraffic returns the traffic that a blocking firewall harms. If one address family still works, that is only the other
 // family. A family works if a tunnel packet has lately come in, and none of its VIP or tunnel traffic is blocked.
 func (w *firewall) affectedTraffic() cluster.Harm {
-	for ipv6, l := range w.losses {
+	for family, l := range w.losses {
 		passes := l.kind[received].passCount > 0 && time.Since(l.kind[received].lastPassAt) < lossGrace
 		if passes && !l.kind[inZone].blocked() && !l.kind[fromPods].blocked() && !l.kind[received].blocked() && !l.kind[sent].blocked() {
-			return cluster.Firewall.OfFamily(!ipv6)
+			return cluster.Firewall.OfFamily(family.Other())
 		}
 	}
 	return cluster.Firewall.OfAll()
@@ -233,8 +234,8 @@ func (w *firewall) affectedTraffic() cluster.Harm {
 func (w *firewall) outages(routes []cluster.PlannedRoute) (outages []cluster.Outage) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for ipv6, l := range w.losses {
-		o := cluster.Outage{Harm: cluster.Firewall.OfFamily(ipv6), Lasting: true}
+	for family, l := range w.losses {
+		o := cluster.Outage{Harm: cluster.Firewall.OfFamily(family), Lasting: true}
 		switch {
 		case (l.kind[received].isOutage() && w.fromNodes(l)) || l.kind[sent].isOutage():
 			o.Stale = min(time.Since(l.kind[received].lastDropAt), time.Since(l.kind[sent].lastDropAt)) > outageStaleAfter
@@ -275,7 +276,7 @@ func (w *firewall) reversePathProblems() (problems []cluster.Problem) {
 		problems = append(problems, cluster.FirewallReversePath.On(doctor.HostFirewall,
 			"a strict reverse-path filter drops the packets of IPv6 VIPs, in "+chain+
 				": set IPv6_rpfilter=loose in /etc/firewalld/firewalld.conf (no, "+
-				"if firewalld does not know loose) and restart firewalld").HarmingFamily(true))
+				"if firewalld does not know loose) and restart firewalld").HarmingFamily(inet.IPv6))
 	}
 	return problems
 }
@@ -284,11 +285,11 @@ func (w *firewall) reversePathProblems() (problems []cluster.Problem) {
 func (w *firewall) count(ctx context.Context) {
 	w.mu.Lock() // also for the readings, because an older one must not follow a newer one
 	defer w.mu.Unlock()
-	for ipv6, l := range w.losses {
+	for family, l := range w.losses {
 		earlier := l.counts
-		counts, err := w.applier.CountersOf(ctx, hostfirewall.CountingName, ipv6)
+		counts, err := w.applier.CountersOf(ctx, hostfirewall.CountingName, family)
 		if err == nil && len(counts) > 0 {
-			l.counts, err = w.applier.CountersOf(ctx, w.accepts.Table, ipv6)
+			l.counts, err = w.applier.CountersOf(ctx, w.accepts.Table, family)
 		}
 		if err != nil {
 			continue // the status reports it
@@ -311,8 +312,8 @@ func (w *firewall) count(ctx context.Context) {
 			// shows the change, but has to list all rules. That is too costly for forwarded, which a NetworkPolicy can drop for
 			// ever.
 			if kind != forwarded && kindLoss.needsRulesDigest(now) {
-				if rules, err := nft.Digest(hook, ipv6); err == nil {
-					kindLoss.forgetIfRulesChanged(rules^hostfirewall.LegacyDigest(ctx, ipv6), now)
+				if rules, err := nft.Digest(hook, family); err == nil {
+					kindLoss.forgetIfRulesChanged(rules^hostfirewall.LegacyDigest(ctx, family), now)
 				}
 			}
 		}

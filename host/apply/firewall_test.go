@@ -3,6 +3,7 @@ package apply
 import (
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/hostfirewall"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/snat"
@@ -83,19 +85,20 @@ func TestAFirewallThatLetsNothingThrough(t *testing.T) {
 func TestAStrictReversePathFilterIsAProblemForIPv6(t *testing.T) {
 	netns.Test(t)
 	for _, c := range []struct {
-		lookup         string
-		ipv6, reported bool
+		lookup   string
+		family   inet.Family
+		reported bool
 	}{
-		{"saddr . mark . iif", true, true},
-		{"saddr . mark . iif", false, false},
-		{"saddr . mark", true, false}, // IPv6_rpfilter=loose
+		{"saddr . mark . iif", inet.IPv6, true},
+		{"saddr . mark . iif", inet.IPv4, false},
+		{"saddr . mark", inet.IPv6, false}, // IPv6_rpfilter=loose
 	} {
 		hosttest.Sh(t, "nft 'flush ruleset; table inet firewalld { chain filter_PREROUTING { type filter hook prerouting priority 10; meta nfproto ipv6 fib "+c.lookup+" oif missing drop; }; }'")
 		w := newFirewall(hostfirewall.Accepts{}, nil, slog.New(slog.DiscardHandler))
-		w.needsAccepts[c.ipv6] = true
+		w.needsAccepts[c.family] = true
 		got := w.problems()
 		if (len(got) > 0) != c.reported {
-			t.Errorf("fib %s, IPv6 %t: the problems are %v", c.lookup, c.ipv6, got)
+			t.Errorf("fib %s, %s: the problems are %v", c.lookup, c.family, got)
 		}
 		for _, p := range got {
 			if !strings.Contains(p.Message, "chain filter_PREROUTING") || !strings.Contains(p.Message, "IPv6_rpfilter=loose") {
@@ -111,7 +114,7 @@ func TestOnlyDropsOfAGatewaysOwnTrafficImpairIt(t *testing.T) {
 	w := newFirewall(hostfirewall.Accepts{}, nil, slog.New(slog.DiscardHandler))
 	dropAll := func(of int) {
 		for i := range 4 {
-			w.losses[false].kind[of].record(uint64(i), 0, time.Now().Add(time.Duration(i)*lossGrace))
+			w.losses[inet.IPv4].kind[of].record(uint64(i), 0, time.Now().Add(time.Duration(i)*lossGrace))
 		}
 	}
 	dropAll(forwarded)
@@ -136,20 +139,20 @@ func TestDropsAreForgottenWithTheirRule(t *testing.T) {
 				t.Fatal(err)
 			}
 			w := newFirewall(hostfirewall.Accepts{Table: "sally_node", Tunnel: tunnel.DefaultConfig()}, applier, log)
-			v6 := to == "::1"
-			if err := applier.Apply(t.Context(), hostfirewall.Counting(w.accepts.Tunnel, v6)); err != nil {
+			family := inet.FamilyOf(netip.MustParseAddr(to))
+			if err := applier.Apply(t.Context(), hostfirewall.Counting(w.accepts.Tunnel, family)); err != nil {
 				t.Fatal(err)
 			}
 			after := func(script string, want int) {
 				t.Helper()
 				hosttest.Sh(t, script)
-				l := &w.losses[v6].kind[received]
+				l := &w.losses[family].kind[received]
 				for _, at := range []*time.Time{&l.firstDropAt, &l.lastDropAt, &l.lastPassAt, &l.blockedSince} {
 					*at = at.Add(-lossGrace)
 				}
 				w.count(t.Context())
 				outages := w.outages(nil)
-				if problems := w.problems(); len(problems) != want || len(outages) != want || (want > 0 && outages[0].Harm != cluster.Firewall.OfFamily(v6)) {
+				if problems := w.problems(); len(problems) != want || len(outages) != want || (want > 0 && outages[0].Harm != cluster.Firewall.OfFamily(family)) {
 					t.Fatalf("after %s, the problems are %v, and the outages %v", script, problems, outages)
 				}
 			}
@@ -179,7 +182,7 @@ func TestIntendedDropsAreNoOutage(t *testing.T) {
 		"all requests":            {fromPods, snat.RouteCounter(1), ".xxxxxxxxxx", true},
 	} {
 		w := newFirewall(hostfirewall.Accepts{Table: snat.TableName}, nil, slog.New(slog.DiscardHandler))
-		l := w.losses[false]
+		l := w.losses[inet.IPv4]
 		l.counts = map[string]netfilter.Counts{c.counter: {Packets: 1}}
 		for i := range c.drops {
 			l.kind[c.of].record(uint64(strings.Count(c.drops[:i+1], "x")), 0, time.Now().Add(time.Duration(i+1-len(c.drops))*time.Second))

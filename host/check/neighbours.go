@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/internal/cidrs"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
@@ -31,8 +32,9 @@ func Neighbours(nodes []netip.Addr) (tables []doctor.Neighbours) {
 	request.End()
 	_ = sock.Ask(&request, func(table []byte) error {
 		return netlink.Attributes(table[headerSize:], func(kind uint16, value []byte) error {
-			if v6 := table[0] == unix.AF_INET6; kind == thresh3 {
-				tables = append(tables, doctor.Neighbours{IPv6: v6, Limit: int(binary.NativeEndian.Uint32(value)), Nodes: near[v6]})
+			if family := inet.FamilyOfAF(table[0]); kind == thresh3 {
+				limit := int(binary.NativeEndian.Uint32(value))
+				tables = append(tables, doctor.Neighbours{IPv6: family == inet.IPv6, Limit: limit, Nodes: near[family]})
 			}
 			return nil
 		})
@@ -40,8 +42,8 @@ func Neighbours(nodes []netip.Addr) (tables []doctor.Neighbours) {
 	return tables
 }
 
-// onLink counts the addresses in this host's subnets, by family (true: IPv6).
-func onLink(addrs []netip.Addr) map[bool]int {
+// onLink counts the addresses in this host's subnets, by family.
+func onLink(addrs []netip.Addr) map[inet.Family]int {
 	var subnets []netip.Prefix
 	own, _ := net.InterfaceAddrs()
 	for _, a := range own {
@@ -49,10 +51,10 @@ func onLink(addrs []netip.Addr) map[bool]int {
 			subnets = append(subnets, p)
 		}
 	}
-	count := map[bool]int{}
+	count := map[inet.Family]int{}
 	for _, a := range addrs {
 		if cidrs.Contain(subnets, a) {
-			count[a.Is6()]++
+			count[inet.FamilyOf(a)]++
 		}
 	}
 	return count

@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/host/doctor"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/portowner"
 	"github.com/sallyport/sallyport/internal/sysctl"
@@ -153,13 +154,13 @@ func (p *preflight) checkPorts(ports []Port) {
 }
 
 func (p *preflight) checkForwarding(vips []vip.VIP) {
-	has := func(v6 bool) bool {
-		return slices.ContainsFunc(vips, func(v vip.VIP) bool { return v.Addr.Is6() == v6 })
+	has := func(family inet.Family) bool {
+		return slices.ContainsFunc(vips, func(v vip.VIP) bool { return family.Has(v.Addr) })
 	}
 	for _, s := range []struct {
 		sysctl string
 		needed bool
-	}{{"net.ipv4.ip_forward", has(false) || len(vips) == 0}, {"net.ipv6.conf.all.forwarding", has(true)}} {
+	}{{"net.ipv4.ip_forward", has(inet.IPv4) || len(vips) == 0}, {"net.ipv6.conf.all.forwarding", has(inet.IPv6)}} {
 		if on, err := sysctl.Int(strings.ReplaceAll(s.sysctl, ".", "/")); s.needed && err == nil && on == 0 {
 			p.fail(cluster.PreflightForwarding.Advise(cluster.KindSysctl.Named(s.sysctl),
 				"is 0, so this host forwards nothing for its pods"))
@@ -208,7 +209,7 @@ func (p *preflight) checkVIPs(ctx context.Context, vips []vip.VIP) error {
 // such an address is free.
 func (p *preflight) checkRouted(v vip.VIP) {
 	object := cluster.KindVIP.Named(v.Addr.String())
-	if _, _, found := uplink.Default(&netlink.Handle{}, v.Addr.Is6(), v.Uplink); !found {
+	if _, _, found := uplink.Default(&netlink.Handle{}, inet.FamilyOf(v.Addr), v.Uplink); !found {
 		p.fail(cluster.PreflightInterface.On(object, "this host has no uplink for it").
 			WithFix("give the host a default route, or name the uplink as in " + v.Addr.String() + "@eth0,routed"))
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/dnscache"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/snat"
 )
@@ -183,7 +184,7 @@ func (s *Status) SetRoutesAndPods(plan cluster.Plan) {
 				continue
 			}
 			// VIPFor picks the pod's VIP from the pool, and Sources.Of maps it to the address that partners see.
-			if vip := plan.Routes[r].Sources.Of(plan.Routes[r].Pool(p.Addr.Is6()).VIPFor(p)); vip.IsValid() {
+			if vip := plan.Routes[r].Sources.Of(plan.Routes[r].Pool(inet.FamilyOf(p.Addr)).VIPFor(p)); vip.IsValid() {
 				if pod.VIPs == nil {
 					pod.VIPs = map[string]netip.Addr{}
 				}

@@ -6,13 +6,15 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Listing returns the table as text for a person to read. It is not nft's syntax. Equal tables give equal text.
 func (t Table) Listing() string {
 	var b strings.Builder
 	family := "ipv4"
-	if t.IPv6 {
+	if t.Family == inet.IPv6 {
 		family = "ipv6"
 	}
 	fmt.Fprintf(&b, "table %s (%s)\n", t.Name, family)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // rtaNexthopID is RTA_NH_ID (include/uapi/linux/rtnetlink.h). The netlink library knows no nexthop objects, so this file
@@ -34,7 +36,7 @@ func ForwardedHops(from, to netip.Addr, index int, mark uint32) []Hop {
 
 func lookUp(to netip.Addr, selectors ...*nl.RtAttr) []Hop {
 	req := nl.NewNetlinkRequest(unix.RTM_GETROUTE, 0)
-	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(to.Is6()), Dst_len: uint8(to.BitLen()), Flags: unix.RTM_F_FIB_MATCH}})
+	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: inet.FamilyOf(to).AF(), Dst_len: uint8(to.BitLen()), Flags: unix.RTM_F_FIB_MATCH}})
 	req.AddData(nl.NewRtAttr(unix.RTA_DST, to.AsSlice()))
 	for _, s := range selectors {
 		req.AddData(s)
@@ -48,8 +50,8 @@ func lookUp(to netip.Addr, selectors ...*nl.RtAttr) []Hop {
 
 // DefaultHops returns the next hops of all default routes in the main table, the best first. It reads that whole table,
 // which may take long.
-func DefaultHops(v6 bool) (hops []Hop, err error) {
-	defaults, err := routes(v6, unix.RT_TABLE_MAIN, unix.RTN_UNSPEC, func(bits int) bool { return bits == 0 })
+func DefaultHops(family inet.Family) (hops []Hop, err error) {
+	defaults, err := routes(family, unix.RT_TABLE_MAIN, unix.RTN_UNSPEC, func(bits int) bool { return bits == 0 })
 	for _, r := range defaults {
 		hops = append(hops, r.Hops...)
 	}
@@ -63,13 +65,6 @@ func HasRouter(route []byte) bool {
 	return slices.ContainsFunc(attrs, func(a syscall.NetlinkRouteAttr) bool {
 		return slices.Contains([]uint16{unix.RTA_GATEWAY, unix.RTA_VIA, unix.RTA_MULTIPATH, rtaNexthopID}, a.Attr.Type)
 	})
-}
-
-func familyOf(v6 bool) uint8 {
-	if v6 {
-		return unix.AF_INET6
-	}
-	return unix.AF_INET
 }
 
 // hopsOf decodes the attributes of a route, or those of one path of a multipath route. index is the interface index from the

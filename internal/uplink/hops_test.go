@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestEveryKindOfDefaultRouteIsRead(t *testing.T) {
@@ -19,20 +20,20 @@ func TestEveryKindOfDefaultRouteIsRead(t *testing.T) {
 		`
 	for _, c := range []struct {
 		name, routes string
-		v6           bool
+		family       inet.Family
 		want         string
 	}{
-		{"none", "true", false, ""},
-		{"one router", "ip route add default via 192.0.2.254", false, "192.0.2.254"},
-		{"no router", "ip route add default dev eth0", false, "on-link"},
-		{"onlink", "ip route add default via 172.31.1.1 dev eth0 onlink", false, "172.31.1.1"},
-		{"multipath", "ip route add default nexthop via 192.0.2.253 nexthop via inet6 fe80::1 dev eth0", false, "192.0.2.253 fe80::1"},
-		{"IPv6 multipath", "ip -6 route add default nexthop via fe80::1 dev eth0 nexthop via fe80::2 dev eth0", true, "fe80::1 fe80::2"},
-		{"IPv4 via IPv6", "ip -4 route add default via inet6 fe80::1 dev eth0", false, "fe80::1"},
-		{"object", objects + "ip route add default nhid 1", false, "192.0.2.253"},
-		{"group", objects + "ip route add default nhid 3", false, "192.0.2.253 192.0.2.254"},
-		{"IPv6 group", objects + "ip -6 route add default nhid 6", true, "fe80::1 fe80::2"},
-		{"IPv4 via an IPv6 group", objects + "ip -4 route add default nhid 6", false, "fe80::1 fe80::2"},
+		{"none", "true", inet.IPv4, ""},
+		{"one router", "ip route add default via 192.0.2.254", inet.IPv4, "192.0.2.254"},
+		{"no router", "ip route add default dev eth0", inet.IPv4, "on-link"},
+		{"onlink", "ip route add default via 172.31.1.1 dev eth0 onlink", inet.IPv4, "172.31.1.1"},
+		{"multipath", "ip route add default nexthop via 192.0.2.253 nexthop via inet6 fe80::1 dev eth0", inet.IPv4, "192.0.2.253 fe80::1"},
+		{"IPv6 multipath", "ip -6 route add default nexthop via fe80::1 dev eth0 nexthop via fe80::2 dev eth0", inet.IPv6, "fe80::1 fe80::2"},
+		{"IPv4 via IPv6", "ip -4 route add default via inet6 fe80::1 dev eth0", inet.IPv4, "fe80::1"},
+		{"object", objects + "ip route add default nhid 1", inet.IPv4, "192.0.2.253"},
+		{"group", objects + "ip route add default nhid 3", inet.IPv4, "192.0.2.253 192.0.2.254"},
+		{"IPv6 group", objects + "ip -6 route add default nhid 6", inet.IPv6, "fe80::1 fe80::2"},
+		{"IPv4 via an IPv6 group", objects + "ip -4 route add default nhid 6", inet.IPv4, "fe80::1 fe80::2"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			netns.Test(t)
@@ -44,11 +45,11 @@ func TestEveryKindOfDefaultRouteIsRead(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			all, err := DefaultHops(c.v6)
+			all, err := DefaultHops(c.family)
 			if err != nil {
 				t.Fatal(err)
 			}
-			for how, hops := range map[string][]Hop{"listed": all, "looked up": Hops(DefaultRouteProbe(c.v6), 0), "looked up on eth0": Hops(DefaultRouteProbe(c.v6), eth0.Index)} {
+			for how, hops := range map[string][]Hop{"listed": all, "looked up": Hops(DefaultRouteProbe(c.family), 0), "looked up on eth0": Hops(DefaultRouteProbe(c.family), eth0.Index)} {
 				var got []string
 				for _, hop := range hops {
 					switch {

@@ -8,6 +8,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
@@ -22,13 +23,13 @@ type Route struct {
 // Routes lists a table's routes of one type, such as unix.RTN_UNICAST, in both address families. The kernel does the
 // filtering, so that a gateway's routes to thousands of pods cost nothing here.
 func Routes(table, kind uint8) ([]Route, error) {
-	four, err4 := routes(false, table, kind, func(int) bool { return true })
-	six, err6 := routes(true, table, kind, func(int) bool { return true })
+	four, err4 := routes(inet.IPv4, table, kind, func(int) bool { return true })
+	six, err6 := routes(inet.IPv6, table, kind, func(int) bool { return true })
 	return append(four, six...), errors.Join(err4, err6)
 }
 
 // routes is Routes for one address family, and only for the prefix lengths that wanted accepts.
-func routes(v6 bool, table, kind uint8, wanted func(bits int) bool) ([]Route, error) {
+func routes(family inet.Family, table, kind uint8, wanted func(bits int) bool) ([]Route, error) {
 	sock, err := netlink.Open(netlink.Config{Protocol: unix.NETLINK_ROUTE})
 	if err != nil {
 		return nil, err
@@ -39,12 +40,12 @@ func routes(v6 bool, table, kind uint8, wanted func(bits int) bool) ([]Route, er
 	}
 	var request netlink.Request
 	request.Begin(unix.RTM_GETROUTE, unix.NLM_F_DUMP, 0)
-	request.Append((&nl.RtMsg{RtMsg: unix.RtMsg{Family: familyOf(v6), Table: table, Type: kind}}).Serialize()...)
+	request.Append((&nl.RtMsg{RtMsg: unix.RtMsg{Family: family.AF(), Table: table, Type: kind}}).Serialize()...)
 	request.End()
 	all, err := listwatch.RetryDump(func() (all []Route, err error) {
 		err = sock.Ask(&request, func(message []byte) error {
 			// A kernel without IPv6 answers with the routes of the other families.
-			if r := nl.DeserializeRtMsg(message); r.Family == familyOf(v6) && r.Table == table && wanted(int(r.Dst_len)) {
+			if r := nl.DeserializeRtMsg(message); r.Family == family.AF() && r.Table == table && wanted(int(r.Dst_len)) {
 				all = append(all, routeOf(r, message[unix.SizeofRtMsg:]))
 			}
 			return nil
@@ -61,7 +62,7 @@ func routeOf(header *nl.RtMsg, attributes []byte) Route {
 	r := Route{Protocol: header.Protocol}
 	if header.Dst_len == 0 {
 		// A default route has no RTA_DST. Any address of the family, masked to length 0, gives 0.0.0.0/0 or ::/0.
-		r.Dst = netip.PrefixFrom(DefaultRouteProbe(header.Family == unix.AF_INET6), 0).Masked()
+		r.Dst = netip.PrefixFrom(DefaultRouteProbe(inet.FamilyOfAF(header.Family)), 0).Masked()
 		r.Hops = hopsOf(attributes, 0)
 	}
 	_ = netlink.Attributes(attributes, func(kind uint16, value []byte) error { // the kernel's are well formed

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
@@ -87,8 +88,8 @@ func (h *Host) ForeignAddrs(addrs []netip.Addr) ([]ForeignAddr, error) {
 // VIP.
 func (h *Host) Routers() (routers []netip.Addr, err error) {
 	err = h.InNamespace(func() error {
-		four, errFour := uplink.DefaultHops(false)
-		six, errSix := uplink.DefaultHops(true)
+		four, errFour := uplink.DefaultHops(inet.IPv4)
+		six, errSix := uplink.DefaultHops(inet.IPv6)
 		for _, hop := range append(four, six...) {
 			if hop.Router.IsValid() {
 				routers = append(routers, hop.Router)

@@ -5,6 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -14,7 +15,7 @@ import (
 
 // toBlock matches the packets to the block that are addressed to this host's MAC.
 func toBlock(block netip.Prefix) wire.Statement {
-	ip := wire.IP(block.Addr().Is6())
+	ip := wire.IP(inet.FamilyOf(block.Addr()))
 	return wire.All(wire.PacketType.Is(wire.Byte(unix.PACKET_HOST)), wire.EtherTypeIs(ip), ip.Dst().Within(block))
 }
 

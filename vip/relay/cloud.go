@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -51,7 +52,7 @@ func nodesOf(ip wire.Family) wire.Set {
 func (l Layout) addNodes(tx *wire.Transaction) {
 	elements := map[wire.Family][]wire.Element{}
 	for _, a := range slices.SortedFunc(maps.Keys(l.Nodes), netip.Addr.Compare) {
-		elements[wire.IP(a.Is6())] = append(elements[wire.IP(a.Is6())], wire.Element{Key: wire.Addr(a), Data: wire.MAC(l.Nodes[a])})
+		elements[wire.IP(inet.FamilyOf(a))] = append(elements[wire.IP(inet.FamilyOf(a))], wire.Element{Key: wire.Addr(a), Data: wire.MAC(l.Nodes[a])})
 	}
 	for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
 		tx.AddSet(routedRelayTable, nodesOf(ip))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/vip"
@@ -56,7 +57,7 @@ func testRemovalSparesQueuedPackets(t *testing.T, addr netip.Addr) {
 		if queue, err = nfqueue.Open(&nfqueue.Config{NfQueue: number, MaxQueueLen: 8, Copymode: nfqueue.NfQnlCopyMeta}); err != nil {
 			return err
 		}
-		return nft.KeepQueue(k, addr.Is6(), &netfilter.Queue{Number: number, Mark: netfilter.Masked{Mask: 1}, SrcPort: dnsPort})
+		return nft.KeepQueue(k, inet.FamilyOf(addr), &netfilter.Queue{Number: number, Mark: netfilter.Masked{Mask: 1}, SrcPort: dnsPort})
 	}))
 	defer queue.Close()
 	ctx, cancel := context.WithCancel(t.Context())

@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/bpf/grosplit"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
@@ -36,6 +37,6 @@ func addSplitChains(tx *wire.Transaction, t wire.Table) {
 // fromSplit ends the detour. It removes the tag from the packets for addr, and forwards them to the neighbour with that address
 // on the interface with the index.
 func fromSplit(addr netip.Addr, index int) wire.Statement {
-	ip := wire.IP(addr.Is6())
+	ip := wire.IP(inet.FamilyOf(addr))
 	return wire.All(wire.EtherTypeIs(ip), ip.Dst().Is(wire.Addr(addr)), untag, wire.Forward(addr, index))
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/boottime"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -158,7 +159,7 @@ func (h *heldAddrs) addElements(tx *wire.Transaction) {
 	defer h.mu.Unlock()
 	for addr, claimed := range h.claimed {
 		if left := h.leaseEnd[addr] - boottime.Now(); claimed && left >= heldTimeouts[0] {
-			tx.AddElements(routedRelayTable, heldSetOf(wire.IP(addr.Is6())), wire.Element{Key: wire.Addr(addr), Timeout: left})
+			tx.AddElements(routedRelayTable, heldSetOf(wire.IP(inet.FamilyOf(addr))), wire.Element{Key: wire.Addr(addr), Timeout: left})
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/vip"
 )
@@ -66,7 +67,7 @@ func (v Routed) name(kind string) string {
 	return kind + "-" + strings.ReplaceAll(v.Addr.String(), ":", "_")
 }
 
-func (v Routed) ip() wire.Family { return wire.IP(v.Addr.Is6()) }
+func (v Routed) ip() wire.Family { return wire.IP(inet.FamilyOf(v.Addr)) }
 
 func setOf(name string, ip wire.Family) wire.Set {
 	return wire.Set{Name: name + "-" + ip.String(), Key: []wire.Type{ip.AddrType()}}
@@ -75,14 +76,14 @@ func setOf(name string, ip wire.Family) wire.Set {
 // leavingSetOf returns the nftables set of the VIPs that this host still has but is about to give up. Their packets are relayed
 // to the next holder already. a only selects the address family.
 func leavingSetOf(a netip.Addr) wire.Set {
-	set := setOf(leavingSet, wire.IP(a.Is6()))
+	set := setOf(leavingSet, wire.IP(inet.FamilyOf(a)))
 	set.Expires = true
 	return set
 }
 
 // settledSetOf returns the nftables set that ends the copying of outgoing packets (see Routed.Exit). A VIP's SNAT address is
 // added once the cloud delivers the VIP to this holder. a only selects the address family.
-func settledSetOf(a netip.Addr) wire.Set { return setOf("settled", wire.IP(a.Is6())) }
+func settledSetOf(a netip.Addr) wire.Set { return setOf("settled", wire.IP(inet.FamilyOf(a))) }
 
 func (l Layout) hasCloud() bool {
 	return slices.ContainsFunc(l.VIPs, func(v Routed) bool { return v.Cloud })

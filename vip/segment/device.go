@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/internal/uplink"
@@ -205,14 +206,14 @@ func ipNet(p netip.Prefix) *net.IPNet {
 // successful call also removes the routes of VIPs that only an earlier run had, and sets s.pruned. Later calls only add routes
 // (AddOnly), because the other program may have another list of VIPs.
 func (s *Segment) ensureRoutes(sources []netip.Addr) (err error) {
-	for _, v6 := range []bool{false, true} {
-		plan := tunnel.OneTable(v6, unix.RT_TABLE_MAIN)
+	for _, family := range inet.Families {
+		plan := tunnel.OneTable(family, unix.RT_TABLE_MAIN)
 		plan.SharedTableDevice = s.name()
-		plan.AddOnly = s.pruned[v6]
-		source := slices.IndexFunc(sources, func(a netip.Addr) bool { return a.IsValid() && a.Is6() == v6 })
+		plan.AddOnly = s.pruned[family]
+		source := slices.IndexFunc(sources, func(a netip.Addr) bool { return a.IsValid() && family.Has(a) })
 		for _, v := range s.cfg.VIPs {
 			switch {
-			case !v.Cloud || v.Addr.Is6() != v6:
+			case !v.Cloud || !family.Has(v.Addr):
 			case source < 0:
 				plan.AddOnly = true // an earlier run's route stays until the source is known
 			default:
@@ -225,7 +226,7 @@ func (s *Segment) ensureRoutes(sources []netip.Addr) (err error) {
 			continue
 		}
 		failure := s.cfg.Routes.ApplyRoutes(context.Background(), plan)
-		s.pruned[v6] = s.pruned[v6] || (failure == nil && !plan.AddOnly)
+		s.pruned[family] = s.pruned[family] || (failure == nil && !plan.AddOnly)
 		err = errors.Join(err, failure)
 	}
 	return err

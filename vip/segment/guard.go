@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
@@ -50,14 +51,14 @@ func (s *Segment) ensureGuard(g guard) error {
 
 // underlayTable is the table in the address family of the segment's outer packets.
 func (s *Segment) underlayTable() wire.Table {
-	return wire.Table{Family: wire.IP(s.cfg.Local.Is6()), Name: string(s.cfg.Program)}
+	return wire.Table{Family: wire.IP(inet.FamilyOf(s.cfg.Local)), Name: string(s.cfg.Program)}
 }
 
 // tables returns underlayTable, and a table for the other address family if a VIP has it.
 func (s *Segment) tables() []wire.Table {
 	tables := []wire.Table{s.underlayTable()}
 	for _, v := range s.cfg.VIPs {
-		if t := (wire.Table{Family: wire.IP(v.Addr.Is6()), Name: string(s.cfg.Program)}); !slices.Contains(tables, t) {
+		if t := (wire.Table{Family: wire.IP(inet.FamilyOf(v.Addr)), Name: string(s.cfg.Program)}); !slices.Contains(tables, t) {
 			tables = append(tables, t)
 		}
 	}
@@ -117,7 +118,7 @@ func (s *Segment) allowOnlyMembers(tx *wire.Transaction, t wire.Table, g guard) 
 func (s *Segment) limitMSS(tx *wire.Transaction, t wire.Table, mtu int) {
 	var addrs []netip.Addr
 	for _, v := range s.cfg.VIPs {
-		if s.cfg.Program == Gateway && wire.IP(v.Addr.Is6()) == t.Family {
+		if s.cfg.Program == Gateway && wire.IP(inet.FamilyOf(v.Addr)) == t.Family {
 			addrs = append(addrs, v.Addr, v.Source())
 		}
 	}

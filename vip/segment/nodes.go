@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // NodesOf reads the nodes' VXLAN endpoints from the cluster state, for the segment: the overlay network that joins gateways and
@@ -21,15 +22,15 @@ func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sourc
 		// TunnelAddr searches a Snapshot's nodes, so give it only this one. With the zero Addr it returns the node's first
 		// address of the family.
 		node := cluster.Snapshot{Nodes: []cluster.Node{n}}
-		endpoint := node.TunnelAddr(n.Name, netip.Addr{}, local.Is6())
+		endpoint := node.TunnelAddr(n.Name, netip.Addr{}, inet.FamilyOf(local))
 		if n.Name == name || endpoint == local || !endpoint.IsValid() {
 			continue
 		}
 		nodes, endpointOf[endpoint] = append(nodes, endpoint), endpoint
-		if otherFamily := node.TunnelAddr(n.Name, netip.Addr{}, !local.Is6()); otherFamily.IsValid() {
+		if otherFamily := node.TunnelAddr(n.Name, netip.Addr{}, inet.FamilyOf(local).Other()); otherFamily.IsValid() {
 			endpointOf[otherFamily] = endpoint
 		}
 	}
 	slices.SortFunc(nodes, netip.Addr.Compare)
-	return slices.Compact(nodes), []netip.Addr{snap.TunnelAddr(name, local, false), snap.TunnelAddr(name, local, true)}, endpointOf
+	return slices.Compact(nodes), []netip.Addr{snap.TunnelAddr(name, local, inet.IPv4), snap.TunnelAddr(name, local, inet.IPv6)}, endpointOf
 }

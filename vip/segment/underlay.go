@@ -13,6 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 	"github.com/sallyport/sallyport/internal/uplink"
 )
@@ -41,11 +42,11 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 		}
 	}
 	// The routes to these destinations are looked up below. DefaultRouteProbe is an address whose lookup finds the default route.
-	destinations := append(slices.Clone(gateways), uplink.DefaultRouteProbe(cfg.Local.Is6()))
+	destinations := append(slices.Clone(gateways), uplink.DefaultRouteProbe(inet.FamilyOf(cfg.Local)))
 	for _, v := range cfg.VIPs {
 		// A gateway uses the interface that --vip names, if there is one. An agent always uses the default route.
 		if v.Uplink == "" || cfg.Program == Agent {
-			destinations = append(destinations, uplink.DefaultRouteProbe(v.Addr.Is6()))
+			destinations = append(destinations, uplink.DefaultRouteProbe(inet.FamilyOf(v.Addr)))
 		} else if link, err := u.links.LinkByName(v.Uplink); err == nil {
 			u.found[link.Attrs().Index] = true
 		}
@@ -57,8 +58,8 @@ func (u *underlays) find(cfg Config, gateways []netip.Addr) (names []string, mtu
 		for _, hop := range uplink.Hops(to, 0) { // 0: through any interface
 			u.found[hop.Index] = true
 		}
-		if scanDefaults && to == uplink.DefaultRouteProbe(to.Is6()) { // routers also deliver by an uplink whose default route is only a backup
-			indexes, err := uplink.WithDefault(u.links, to.Is6())
+		if scanDefaults && to == uplink.DefaultRouteProbe(inet.FamilyOf(to)) { // routers also deliver by an uplink whose default route is only a backup
+			indexes, err := uplink.WithDefault(u.links, inet.FamilyOf(to))
 			if err != nil {
 				u.scanIsCurrent.Store(false)
 				return nil, 0, err

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/uplink"
 )
 
@@ -29,14 +30,14 @@ type Route struct {
 //
 // Each VIP in sources gets a further ip rule, "from VIP". The host's own packets from that VIP then use the table too, and so
 // does the reverse-path filter for packets to the VIP.
-func Routes(cfg tunnel.Config, v6 bool, routes []Route, sources ...netip.Addr) tunnel.Plan {
-	p := tunnel.OneTable(v6, cfg.TableBase)
+func Routes(cfg tunnel.Config, family inet.Family, routes []Route, sources ...netip.Addr) tunnel.Plan {
+	p := tunnel.OneTable(family, cfg.TableBase)
 	p.Routes = routesOf(cfg.TableBase, routes)
 	if len(routes) > 0 {
-		p.Rules = []tunnel.Rule{{IPv6: v6, InDevice: cfg.Device, Table: cfg.TableBase, Priority: cfg.UnmarkedPriority()}}
+		p.Rules = []tunnel.Rule{{Family: family, InDevice: cfg.Device, Table: cfg.TableBase, Priority: cfg.UnmarkedPriority()}}
 	}
 	for _, source := range sources {
-		p.Rules = append(p.Rules, tunnel.Rule{IPv6: v6, Src: netip.PrefixFrom(source, source.BitLen()), Table: cfg.TableBase, Priority: cfg.UnmarkedPriority()})
+		p.Rules = append(p.Rules, tunnel.Rule{Family: family, Src: netip.PrefixFrom(source, source.BitLen()), Table: cfg.TableBase, Priority: cfg.UnmarkedPriority()})
 	}
 	return p
 }
@@ -52,11 +53,11 @@ type VIPTable struct {
 
 // VIPTableRoutes returns the plan for the VIPs' own tables. vipTables has each VIP's table. If it is empty, the plan removes all
 // such tables from the kernel.
-func VIPTableRoutes(cfg tunnel.Config, v6 bool, vips []tunnel.PolicyRoute, vipTables map[netip.Addr]VIPTable) tunnel.Plan {
+func VIPTableRoutes(cfg tunnel.Config, family inet.Family, vips []tunnel.PolicyRoute, vipTables map[netip.Addr]VIPTable) tunnel.Plan {
 	if len(vipTables) == 0 {
-		return cfg.Outward(v6, nil)
+		return cfg.Outward(family, nil)
 	}
-	p := cfg.Outward(v6, vips) // the ip rules, without routes
+	p := cfg.Outward(family, vips) // the ip rules, without routes
 	for _, v := range vips {
 		p.Routes = append(p.Routes, routesOf(cfg.OutwardTable(v), vipTables[v.VIP].Routes)...)
 		if vipTables[v.VIP].Prohibit {
@@ -82,8 +83,8 @@ func routesOf(table int, planned []Route) (routes []tunnel.Route) {
 
 // Routers returns the next hops of the host's own default routes of an address family, by interface. A route
 // without a router, as through a VPN device, counts only if the interface has no other.
-func Routers(v6 bool) (map[string]netip.Addr, error) {
-	hops, err := uplink.DefaultHops(v6)
+func Routers(family inet.Family) (map[string]netip.Addr, error) {
+	hops, err := uplink.DefaultHops(family)
 	if err != nil {
 		return nil, err
 	}
@@ -91,8 +92,8 @@ func Routers(v6 bool) (map[string]netip.Addr, error) {
 	for _, hop := range hops {
 		link, err := netlink.LinkByIndex(hop.Index)
 		// A route without a router gets the family's unspecified address, which means on-link.
-		router := cmp.Or(hop.Router, defaultPrefix(uplink.DefaultRouteProbe(v6)).Addr())
-		if err != nil || router.Is6() != v6 {
+		router := cmp.Or(hop.Router, defaultPrefix(uplink.DefaultRouteProbe(family)).Addr())
+		if err != nil || !family.Has(router) {
 			continue // the interface has gone, or the router is of the other family, which a Route cannot express
 		}
 		if name := link.Attrs().Name; !routers[name].IsValid() || routers[name].IsUnspecified() {

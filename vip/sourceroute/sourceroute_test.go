@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func ip(t *testing.T, line string) string {
@@ -46,11 +47,11 @@ func TestWhatLeavesTheTunnelIsLedOut(t *testing.T) {
 			run("route add default metric 1024 nexthop via " + c.router0 + " dev eth0 nexthop via " + c.router1 + " dev eth1")
 			run("route add default via " + c.router0 + " dev eth0 metric 9")
 			kernel := applier(t)
-			v6 := c.everything.Addr().Is6()
+			family := inet.FamilyOf(c.everything.Addr())
 			apply := func(routes []Route) error {
-				return kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), v6, routes))
+				return kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), family, routes))
 			}
-			routers, err := Routers(v6)
+			routers, err := Routers(family)
 			if want := map[string]netip.Addr{"eth0": netip.MustParseAddr(c.router0), "eth1": netip.MustParseAddr(c.router1)}; err != nil || !maps.Equal(routers, want) {
 				t.Fatalf("routers are %v, %v; want %v", routers, err, want)
 			}

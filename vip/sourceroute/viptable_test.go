@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -153,7 +154,7 @@ func TestEachVIPUsesItsOwnRouter(t *testing.T) {
 	shared, _ := Plan(plan, h)
 	kernel := applier(t)
 	if err := errors.Join(err, kernel.Apply(t.Context(), cfg.AgentPlan(netip.MustParseAddr("192.0.2.1"), vips)), // an agent on the same host
-		kernel.ApplyRoutes(t.Context(), Routes(cfg, false, shared)), kernel.ApplyRoutes(t.Context(), VIPTableRoutes(cfg, false, vips, own)),
+		kernel.ApplyRoutes(t.Context(), Routes(cfg, inet.IPv4, shared)), kernel.ApplyRoutes(t.Context(), VIPTableRoutes(cfg, inet.IPv4, vips, own)),
 		exec.Command("sysctl", "-qw", "net.ipv4.ip_forward=1").Run()); err != nil {
 		t.Fatal(err)
 	}
@@ -209,15 +210,15 @@ func TestPartnersThatNeedNoRouter(t *testing.T) {
 		{"-4", "198.51.100.10", "198.51.100.0/24", "198.51.100.254", "198.51.100.48/30"},
 		{"-6", "2001:db8:2::10", "2001:db8:2::/64", "2001:db8:2::fe", "2001:db8:2::/64"},
 	} {
-		v6 := c.family == "-6"
+		family := inet.FamilyOf(netip.MustParseAddr(c.vip))
 		ip(t, c.family+" route add default dev vpn metric 500")
 		for iface, options := range map[string]string{"eth1": ",gateway=" + c.router, "vpn": ""} {
 			h := hostWith(t, c.vip+"@"+iface+options)
 			h.Subnets["eth1"] = []netip.Prefix{netip.MustParsePrefix(c.subnet)}
-			routers, err := Routers(v6)
+			routers, err := Routers(family)
 			h.Routers = routers
 			routes, strays := Plan(cluster.Plan{Routes: []cluster.PlannedRoute{routeTo(c.vip, c.partner)}}, h)
-			if err := errors.Join(err, kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), v6, routes))); err != nil {
+			if err := errors.Join(err, kernel.ApplyRoutes(t.Context(), Routes(tunnel.DefaultConfig(), family, routes))); err != nil {
 				t.Fatal(err)
 			}
 			if got := ip(t, c.family+" route show table all proto 83"); !strings.Contains(got, c.partner+" dev "+iface) || len(strays) > 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf/cilium"
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
@@ -82,16 +83,16 @@ func (v *verdict) nodes(bystanders []netip.Addr) (nodes []steer.Node) {
 	view.Names = s.Names
 	plan, _ := cluster.Build(view, nil)
 	plan.Peers = cluster.SortedAddrs(slices.Concat(plan.Peers, s.Outside))
-	for _, v6 := range []bool{false, true} {
-		node := steer.Node{Tunnel: s.Tunnel, IPv6: v6, Plan: plan.Of(v6), HolderAPIPort: s.HolderAPIPort, Inlets: s.BPFDir != ""}
-		node.Pods = node.Pods.WithKnown(bystanders, v6)
+	for _, family := range inet.Families {
+		node := steer.Node{Tunnel: s.Tunnel, Family: family, Plan: plan.Of(family), HolderAPIPort: s.HolderAPIPort, Inlets: s.BPFDir != ""}
+		node.Pods = node.Pods.WithKnown(bystanders, family)
 		if len(node.Pods.Known) == 0 {
 			continue
 		}
 		for _, vip := range node.Plan.VIPs {
 			node.VIPs = append(node.VIPs, tunnel.PolicyRoute{Remote: tunnel.Remote{VIP: vip, Inside: cmp.Or(s.Insides[vip], vip)}})
 		}
-		node.Holds = cluster.NodeView{Snapshot: view, IPv6: v6, Plan: node.Plan, PodRanges: node.Pods}.Holds()
+		node.Holds = cluster.NodeView{Snapshot: view, Family: family, Plan: node.Plan, PodRanges: node.Pods}.Holds()
 		nodes = append(nodes, node)
 	}
 	return nodes

@@ -24,6 +24,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/host/check"
 	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
@@ -113,8 +114,8 @@ func (l *Searcher) readBeforeRules() {
 
 // sparedSites returns the steer.Grace.OtherSites of the rules that are in the kernel.
 func sparedSites() (addrs []netip.Addr) {
-	for _, v6 := range []bool{false, true} {
-		set, _ := nft.Remembered(steer.TableName, v6, steer.OtherSiteSet) // rules without such sites lack the set
+	for _, family := range inet.Families {
+		set, _ := nft.Remembered(steer.TableName, family, steer.OtherSiteSet) // rules without such sites lack the set
 		addrs = slices.AppendSeq(addrs, maps.Keys(set))
 	}
 	return addrs

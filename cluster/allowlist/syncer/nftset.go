@@ -21,7 +21,11 @@ func (f *Sets) applyNFT(s allowlist.Set, want []allowlist.Address) (allowlist.Ch
 	}
 	defer conn.Close()
 	table := wire.Table{Family: map[string]wire.Family{"inet": wire.Inet, "ip": wire.IPv4, "ip6": wire.IPv6}[s.Family], Name: s.Table}
-	set := wire.Set{Name: s.KernelName(), Key: []wire.Type{wire.IP(s.Version == 6).AddrType()}, Comment: allowlist.OwnerComment}
+	family := wire.IPv4
+	if s.Version == 6 {
+		family = wire.IPv6
+	}
+	set := wire.Set{Name: s.KernelName(), Key: []wire.Type{family.AddrType()}, Comment: allowlist.OwnerComment}
 	found, ranges, err := readNFT(conn, table, set.Name)
 	if errors.Is(err, unix.EPERM) {
 		err = fmt.Errorf("%w: run as root, or with the capability NET_ADMIN", err)

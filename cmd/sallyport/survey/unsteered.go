@@ -3,6 +3,7 @@ package survey
 import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // unsteered returns a problem for each route that selects pods on nodes without an agent. Nothing steers those pods' traffic,
@@ -37,7 +38,7 @@ func unsteered(gateways, agents []Member) (found []cluster.Problem) {
 			plan.Pods = append(plan.Pods, pod)
 		}
 		// false selects IPv4, but the plan's pods have no address, and so count for either family.
-		found = append(found, cluster.Unsteered(plan, false, agentless)...)
+		found = append(found, cluster.Unsteered(plan, inet.IPv4, agentless)...)
 	}
 	return found
 }

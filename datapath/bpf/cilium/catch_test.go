@@ -26,10 +26,11 @@ import (
 	"github.com/sallyport/sallyport/datapath/bpf/tc"
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
-var thePod, thePartner, theCaller = addrIn(false, pods, 1), addrIn(false, partners, 1), addrIn(false, 3, 1)
+var thePod, thePartner, theCaller = addrIn(inet.IPv4, pods, 1), addrIn(inet.IPv4, partners, 1), addrIn(inet.IPv4, 3, 1)
 
 func onePod(uid string) (*steer.Caught, cluster.Owners) {
 	c := steer.NewCaught()
@@ -85,13 +86,13 @@ func TestACallbackIsCaughtAfterItsEntryIsEvicted(t *testing.T) {
 // Netfilter drops a pod's forged tunnel packets, which the CNI would masquerade as the node's.
 func TestTunnelPacketsOfAnyPodAreCaught(t *testing.T) {
 	c, caught := loaded(t), steer.NewCaught()
-	caught.Pods[addrIn(false, pods, 1)], caught.Pods[addrIn(true, pods, 1)] = steer.Sender{}, steer.Sender{}
+	caught.Pods[addrIn(inet.IPv4, pods, 1)], caught.Pods[addrIn(inet.IPv6, pods, 1)] = steer.Sender{}, steer.Sender{}
 	write(t, c, caught, nil)
-	for _, v6 := range []bool{false, true} {
+	for _, family := range inet.Families {
 		for port, want := range map[uint16]bool{4792: false, 4793: true, 4794: true} {
 			for _, form := range []string{plain, withOptions, first} {
-				p := packet{src: addrIn(v6, pods, 1), dst: addrIn(v6, 0, 10), protocol: unix.IPPROTO_UDP, sport: 7, dport: port}
-				if got := run(t, c.kernel.SallyCatch, p.frame(form)); got != (want || v6 && form == withOptions) {
+				p := packet{src: addrIn(family, pods, 1), dst: addrIn(family, 0, 10), protocol: unix.IPPROTO_UDP, sport: 7, dport: port}
+				if got := run(t, c.kernel.SallyCatch, p.frame(form)); got != (want || family == inet.IPv6 && form == withOptions) {
 					t.Errorf("%+v, %s: caught is %t", p, form, got)
 				}
 			}
@@ -102,9 +103,9 @@ func TestTunnelPacketsOfAnyPodAreCaught(t *testing.T) {
 // A fragment header may follow another extension header. Without the fwmark, such fragments would be caught again and again.
 func TestAPacketWithAnExtensionHeaderIsCaughtOnce(t *testing.T) {
 	c, caught := loaded(t), steer.NewCaught()
-	caught.Pods[addrIn(true, pods, 1)] = steer.Sender{}
+	caught.Pods[addrIn(inet.IPv6, pods, 1)] = steer.Sender{}
 	write(t, c, caught, nil)
-	frame := packet{src: addrIn(true, pods, 1), dst: addrIn(true, partners, 1), protocol: unix.IPPROTO_FRAGMENT}.frame(withOptions)
+	frame := packet{src: addrIn(inet.IPv6, pods, 1), dst: addrIn(inet.IPv6, partners, 1), protocol: unix.IPPROTO_FRAGMENT}.frame(withOptions)
 	var after, again [64]uint32 // struct __sk_buff
 	first, err := c.kernel.SallyCatch.Run(&ebpf.RunOptions{Data: frame, Context: after, ContextOut: &after})
 	must(t, err)
@@ -188,7 +189,7 @@ func TestDNSOverTCPIsInspectedAfterTheMasqueradeChangesItsPort(t *testing.T) {
 		{"the SYN-ACK of the node's own connection", syn | ack, 7, false},
 		{"the node's response", ack, 39, false},
 	} {
-		segment := packet{src: theCaller, dst: addrIn(false, 0, 1), protocol: unix.IPPROTO_TCP, sport: 53, dport: 62000, flags: step.flags}.frame(plain)
+		segment := packet{src: theCaller, dst: addrIn(inet.IPv4, 0, 1), protocol: unix.IPPROTO_TCP, sport: 53, dport: 62000, flags: step.flags}.frame(plain)
 		binary.BigEndian.PutUint32(segment[ackAt:], step.ack)
 		if got := run(t, c.kernel.SallyDnsWire, segment); got != step.inspected {
 			t.Errorf("%s: inspected is %t", step.what, got)

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/model"
 )
@@ -43,8 +44,8 @@ func loadedAt(t *testing.T, dir string) *Catcher {
 }
 
 // The addresses of the test are few, so that routes overlap and packets hit their edges.
-func addrIn(v6 bool, network, last byte) netip.Addr {
-	if v6 {
+func addrIn(family inet.Family, network, last byte) netip.Addr {
+	if family == inet.IPv6 {
 		return netip.AddrFrom16([16]byte{0: 0x20, 1: 0x01, 2: 0x0d, 3: 0xb8, 14: network, 15: last})
 	}
 	return netip.AddrFrom4([4]byte{198, 18, network, last})
@@ -52,8 +53,8 @@ func addrIn(v6 bool, network, last byte) netip.Addr {
 
 const pods, partners = 1, 2
 
-func anyPrefix(t *rapid.T, v6 bool) netip.Prefix {
-	a := addrIn(v6, partners, rapid.ByteMax(15).Draw(t, "address"))
+func anyPrefix(t *rapid.T, family inet.Family) netip.Prefix {
+	a := addrIn(family, partners, rapid.ByteMax(15).Draw(t, "address"))
 	return netip.PrefixFrom(a, a.BitLen()-rapid.SampledFrom([]int{0, 1, 2, 3, 4, a.BitLen()}).Draw(t, "host bits")).Masked()
 }
 
@@ -63,12 +64,12 @@ var (
 )
 
 // anyPlan returns routes and pods. Pods 0 to 7 are in the node's range, and pod 8 is outside it.
-func anyPlan(t *rapid.T, v6 bool) (plan cluster.Plan, h cluster.UnknownPodRanges) {
+func anyPlan(t *rapid.T, family inet.Family) (plan cluster.Plan, h cluster.UnknownPodRanges) {
 	for i := range rapid.IntRange(1, 3).Draw(t, "routes") {
-		r := cluster.PlannedRoute{Name: fmt.Sprint("r", i), VIPs: []netip.Addr{addrIn(v6, 0, 10)}, FailOpen: rapid.Bool().Draw(t, "open"), Exclusive: rapid.IntRange(0, 3).Draw(t, "exclusive") == 0}
+		r := cluster.PlannedRoute{Name: fmt.Sprint("r", i), VIPs: []netip.Addr{addrIn(family, 0, 10)}, FailOpen: rapid.Bool().Draw(t, "open"), Exclusive: rapid.IntRange(0, 3).Draw(t, "exclusive") == 0}
 		for range rapid.IntRange(1, 3).Draw(t, "destinations") {
-			d := cluster.Destination{CIDR: anyPrefix(t, v6)}
-			if except := anyPrefix(t, v6); except.Bits() > d.CIDR.Bits() && d.CIDR.Contains(except.Addr()) {
+			d := cluster.Destination{CIDR: anyPrefix(t, family)}
+			if except := anyPrefix(t, family); except.Bits() > d.CIDR.Bits() && d.CIDR.Contains(except.Addr()) {
 				d.Except = []netip.Prefix{except}
 			}
 			for range rapid.IntRange(0, 2).Draw(t, "ports") {
@@ -79,14 +80,14 @@ func anyPlan(t *rapid.T, v6 bool) (plan cluster.Plan, h cluster.UnknownPodRanges
 		}
 		plan.Routes = append(plan.Routes, r)
 	}
-	if own := anyPrefix(t, v6); own.Bits() > 0 {
+	if own := anyPrefix(t, family); own.Bits() > 0 {
 		plan.Excluded = []netip.Prefix{own}
-		plan.VIPs = []netip.Addr{addrIn(v6, partners, 3)}
+		plan.VIPs = []netip.Addr{addrIn(family, partners, 3)}
 	}
-	first := addrIn(v6, pods, 0)
+	first := addrIn(family, pods, 0)
 	h.Ranges = []netip.Prefix{netip.PrefixFrom(first, first.BitLen()-3)}
 	for _, last := range []byte{1, 2, 3, 8} {
-		pod := cluster.PlannedPod{Addr: addrIn(v6, pods, last)}
+		pod := cluster.PlannedPod{Addr: addrIn(family, pods, last)}
 		for i := range plan.Routes {
 			if rapid.Bool().Draw(t, "selected") {
 				pod.Routes = append(pod.Routes, i)
@@ -172,12 +173,12 @@ func TestTheProgramCatchesWhatTheClassifiersMatch(t *testing.T) {
 	c := loaded(t)
 	var sport uint16
 	rapid.Check(t, func(t *rapid.T) {
-		caught, tables := steer.NewCaught(), map[bool]nf.Table{}
-		for _, v6 := range []bool{false, true} {
-			plan, unknownPodRanges := anyPlan(t, v6)
-			holds := cluster.NodeView{IPv6: v6, Plan: plan, PodRanges: unknownPodRanges}.Holds()
-			node := steer.Node{Tunnel: tunnel.DefaultConfig(), IPv6: v6, Plan: plan, Pods: unknownPodRanges, Holds: holds}
-			tables[v6] = node.Table()
+		caught, tables := steer.NewCaught(), map[inet.Family]nf.Table{}
+		for _, family := range inet.Families {
+			plan, unknownPodRanges := anyPlan(t, family)
+			holds := cluster.NodeView{Family: family, Plan: plan, PodRanges: unknownPodRanges}.Holds()
+			node := steer.Node{Tunnel: tunnel.DefaultConfig(), Family: family, Plan: plan, Pods: unknownPodRanges, Holds: holds}
+			tables[family] = node.Table()
 			caught.Add(node, cluster.Hairpin{}, steer.Responses{})
 		}
 		if rapid.IntRange(0, 9).Draw(t, "restart") == 0 {
@@ -191,9 +192,9 @@ func TestTheProgramCatchesWhatTheClassifiersMatch(t *testing.T) {
 			}
 		}
 		for range 100 {
-			v6 := rapid.Bool().Draw(t, "IPv6")
+			family := rapid.SampledFrom(inet.Families[:]).Draw(t, "family")
 			icmp, ping, unreachable := uint8(unix.IPPROTO_ICMP), byte(8), byte(3)
-			if v6 {
+			if family == inet.IPv6 {
 				icmp, ping, unreachable = unix.IPPROTO_ICMPV6, 128, 1
 			}
 			const syn, ack = 0x02, 0x10
@@ -202,11 +203,11 @@ func TestTheProgramCatchesWhatTheClassifiersMatch(t *testing.T) {
 				{protocol: icmp, flags: ping}, {protocol: icmp, flags: unreachable}, {protocol: unix.IPPROTO_GRE},
 			}).Draw(t, "kind")
 			sport++
-			p.src, p.dst = addrIn(v6, pods, rapid.ByteMax(9).Draw(t, "pod")), addrIn(v6, partners, rapid.ByteMax(16).Draw(t, "partner"))
+			p.src, p.dst = addrIn(family, pods, rapid.ByteMax(9).Draw(t, "pod")), addrIn(family, partners, rapid.ByteMax(16).Draw(t, "partner"))
 			p.sport, p.dport = sport, anyPort.Draw(t, "port")
-			want := model.Follow(tables[v6], model.Packet{Src: p.src, Dst: p.dst, Protocol: p.protocol, Port: p.dport}, nf.PreroutingTranslated) != model.Passed
+			want := model.Follow(tables[family], model.Packet{Src: p.src, Dst: p.dst, Protocol: p.protocol, Port: p.dport}, nf.PreroutingTranslated) != model.Passed
 			for _, form := range rapid.SampledFrom([][]string{{plain}, {plain}, {withOptions}, {first, later}, {later}}).Draw(t, "forms") {
-				exact := form != later && (form != withOptions || !v6) && (p.protocol != icmp || p.flags == ping)
+				exact := form != later && (form != withOptions || family == inet.IPv4) && (p.protocol != icmp || p.flags == ping)
 				if got := run(t, c.kernel.SallyCatch, p.frame(form)); want && !got || exact && got != want {
 					t.Fatalf("%+v, %s: caught is %t, and matched by the classifiers is %t", p, form, got, want)
 				}

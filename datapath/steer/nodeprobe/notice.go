@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/internal/echo"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // A notice, which the new holder sends, tells a node's agent that a VIP has failed over. It is an empty ping from the VIP
@@ -44,7 +45,7 @@ func send(cfg tunnel.Config, inside, from, node netip.Addr, id uint16, data []by
 	// The agent is on this host. The host would drop a tunnel packet from itself as forged, so send a plain ping.
 	if from == node {
 		notice = echo.Request{From: inside, To: node, ID: id, Data: data}.Marshal()
-		conn, err = net.DialIP(icmpNetwork(node.Is6()), &net.IPAddr{IP: inside.AsSlice()}, &net.IPAddr{IP: node.AsSlice()})
+		conn, err = net.DialIP(icmpNetwork(inet.FamilyOf(node)), &net.IPAddr{IP: inside.AsSlice()}, &net.IPAddr{IP: node.AsSlice()})
 	} else {
 		conn, err = net.DialUDP("udp", &net.UDPAddr{IP: from.AsSlice()}, net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
 	}
@@ -57,8 +58,8 @@ func send(cfg tunnel.Config, inside, from, node netip.Addr, id uint16, data []by
 
 // Notices receives the notices and tickets of one address family until ctx ends. It calls onNotice or onTicket for each, with
 // the ping's source address as inside (see Notify). Anybody who can ping the host can forge both.
-func Notices(ctx context.Context, v6 bool, onNotice func(inside netip.Addr), onTicket func(inside netip.Addr, ticket []byte)) error {
-	pings, err := net.ListenIP(icmpNetwork(v6), nil)
+func Notices(ctx context.Context, family inet.Family, onNotice func(inside netip.Addr), onTicket func(inside netip.Addr, ticket []byte)) error {
+	pings, err := net.ListenIP(icmpNetwork(family), nil)
 	if errors.Is(err, unix.EAFNOSUPPORT) {
 		return nil
 	}
@@ -67,7 +68,7 @@ func Notices(ctx context.Context, v6 bool, onNotice func(inside netip.Addr), onT
 	}
 	defer pings.Close()
 	defer context.AfterFunc(ctx, func() { pings.Close() })()
-	if err := onlyEchoRequests(pings, v6); err != nil {
+	if err := onlyEchoRequests(pings, family); err != nil {
 		return fmt.Errorf("filter the socket for pings: %w", err)
 	}
 	buf := make([]byte, 128)
@@ -88,15 +89,15 @@ func Notices(ctx context.Context, v6 bool, onNotice func(inside netip.Addr), onT
 	}
 }
 
-func icmpNetwork(v6 bool) string {
-	if v6 {
+func icmpNetwork(family inet.Family) string {
+	if family == inet.IPv6 {
 		return "ip6:ipv6-icmp"
 	}
 	return "ip4:icmp"
 }
 
-func onlyEchoRequests(pings *net.IPConn, v6 bool) error {
-	if v6 {
+func onlyEchoRequests(pings *net.IPConn, family inet.Family) error {
+	if family == inet.IPv6 {
 		var filter ipv6.ICMPFilter
 		filter.SetAll(true)
 		filter.Accept(ipv6.ICMPTypeEchoRequest)

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 	"github.com/sallyport/sallyport/internal/uplink"
 )
@@ -17,18 +18,16 @@ import (
 // rules and kernel routes that make the route lookups from the sources to the destinations fail. The packets that Cilium hands
 // to netfilter have a fwmark and are not affected. Neither are the host's own packets, nor those of a gateway.
 // All this also holds for Calico's eBPF data plane.
-func CiliumBypassPlan(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) (tunnel.Plan, error) {
-	p := tunnel.OneTable(v6, cfg.BypassTable())
+func CiliumBypassPlan(cfg tunnel.Config, family inet.Family, sources, destinations []netip.Prefix) (tunnel.Plan, error) {
+	p := tunnel.OneTable(family, cfg.BypassTable())
 	if len(sources) == 0 || len(destinations) == 0 {
 		return p, nil
 	}
-	family := netlink.FAMILY_V4
 	unspecified := netip.IPv4Unspecified()
-	if v6 {
-		family = netlink.FAMILY_V6
+	if family == inet.IPv6 {
 		unspecified = netip.IPv6Unspecified()
 	}
-	addrs, err := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, family) })
+	addrs, err := listwatch.RetryDump(func() ([]netlink.Addr, error) { return netlink.AddrList(nil, int(family.AF())) })
 	links, linksErr := listwatch.RetryDump(netlink.LinkList)
 	if err := errors.Join(err, linksErr); err != nil {
 		return p, fmt.Errorf("list the host's devices: %w", err)
@@ -51,7 +50,7 @@ func CiliumBypassPlan(cfg tunnel.Config, v6 bool, sources, destinations []netip.
 			uplinks[a.LinkIndex] = true
 		}
 	}
-	for _, hop := range uplink.Hops(uplink.DefaultRouteProbe(v6), 0) {
+	for _, hop := range uplink.Hops(uplink.DefaultRouteProbe(family), 0) {
 		uplinks[hop.Index] = true
 	}
 	for _, from := range sources {
@@ -61,7 +60,7 @@ func CiliumBypassPlan(cfg tunnel.Config, v6 bool, sources, destinations []netip.
 	blockingRoutes := []tunnel.Route{{Type: tunnel.Prohibit}}
 	for _, l := range links {
 		switch attrs := l.Attrs(); {
-		case v6 || attrs.Flags&net.FlagUp == 0:
+		case family == inet.IPv6 || attrs.Flags&net.FlagUp == 0:
 		case attrs.Name == cfg.Device:
 			// A prohibit route would make rp_filter drop the replies that arrive through the tunnel. A route into the tunnel
 			// device blocks as well, because the device drops a packet whose route names no remote end.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestOnlyLookupsThatBypassNetfilterAreBlocked(t *testing.T) {
@@ -24,7 +25,7 @@ func TestOnlyLookupsThatBypassNetfilterAreBlocked(t *testing.T) {
 	cfg, sources, destinations := tunnel.DefaultConfig(), []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")}
 	kernel := applier(t)
 	block := func(sources, destinations []netip.Prefix) {
-		plan, err := CiliumBypassPlan(cfg, false, sources, destinations)
+		plan, err := CiliumBypassPlan(cfg, inet.IPv4, sources, destinations)
 		if err := errors.Join(err, kernel.ApplyRoutes(t.Context(), plan)); err != nil {
 			t.Fatal(err)
 		}

@@ -7,13 +7,14 @@ import (
 	"slices"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Plan makes the host reject the packets of one address family that go from one of the sources to one of the destinations. Its ip
 // rules come after those that match an fwmark, so packets that are still marked for the tunnel are not affected. Without sources
 // and destinations, the plan removes the block.
-func Plan(cfg tunnel.Config, v6 bool, sources, destinations []netip.Prefix) tunnel.Plan {
-	p := tunnel.OneTable(v6, cfg.ProhibitTable())
+func Plan(cfg tunnel.Config, family inet.Family, sources, destinations []netip.Prefix) tunnel.Plan {
+	p := tunnel.OneTable(family, cfg.ProhibitTable())
 	addRoutes(&p, destinations, tunnel.Route{Type: tunnel.Prohibit})
 	for _, from := range sources {
 		addRule(&p, tunnel.Rule{Priority: cfg.UnmarkedPriority(), Src: from})
@@ -33,7 +34,7 @@ func addRoutes(p *tunnel.Plan, destinations []netip.Prefix, routes ...tunnel.Rou
 }
 
 func addRule(p *tunnel.Plan, r tunnel.Rule) {
-	r.IPv6 = p.IPv6
+	r.Family = p.Family
 	r.Table = p.FirstTable
 	if r.Src.Bits() == 0 {
 		// The kernel would reject a rule for all sources (/0) as a duplicate of any rule that has a source. So add one rule for

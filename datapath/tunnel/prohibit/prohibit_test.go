@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/datapath/tunnel/vxlan"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/vip/sourceroute"
 )
 
@@ -23,7 +24,7 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 	sh("ip link add eth0 type veth peer name far; ip link set eth0 up; ip link set far up; ip addr add 10.0.0.1/24 dev eth0; ip addr add 10.0.0.2/24 dev eth0; ip route add default dev eth0")
 	cfg := tunnel.DefaultConfig()
 	kernel := applier(t)
-	ways := sourceroute.Routes(cfg, false, []sourceroute.Route{{Dst: netip.MustParsePrefix("203.0.113.0/24"), Interface: "eth0"}}) // a gateway on the same host
+	ways := sourceroute.Routes(cfg, inet.IPv4, []sourceroute.Route{{Dst: netip.MustParsePrefix("203.0.113.0/24"), Interface: "eth0"}}) // a gateway on the same host
 	prefixes := func(text string) (all []netip.Prefix) {
 		for _, p := range strings.Fields(text) {
 			all = append(all, netip.MustParsePrefix(p))
@@ -46,7 +47,7 @@ func TestTheBlockFollowsItsSourcesAndDestinations(t *testing.T) {
 		{"10.0.0.2/31", "203.0.113.0/24", "203.0.113.5 from 10.0.0.2"},
 	} {
 		for range 2 {
-			block := Plan(cfg, false, prefixes(c.sources), prefixes(c.destinations))
+			block := Plan(cfg, inet.IPv4, prefixes(c.sources), prefixes(c.destinations))
 			if err := errors.Join(kernel.ApplyRoutes(t.Context(), block), kernel.ApplyRoutes(t.Context(), ways)); err != nil {
 				t.Fatal(err)
 			}

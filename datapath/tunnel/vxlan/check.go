@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // From include/uapi/linux/netconf.h; x/sys/unix lacks them.
@@ -34,7 +35,7 @@ func (a *Applier) Check() []cluster.Problem {
 	defer a.mu.Unlock()
 	var problems []cluster.Problem
 	report := func(kind *cluster.ProblemKind, object cluster.Object, format string, args ...any) {
-		problems = append(problems, kind.On(object, fmt.Sprintf(format, args...)).HarmingFamily(false))
+		problems = append(problems, kind.On(object, fmt.Sprintf(format, args...)).HarmingFamily(inet.IPv4))
 	}
 	if a.localIPv6.IsValid() {
 		problems = a.checkIPv6()
@@ -94,7 +95,7 @@ func (a *Applier) Check() []cluster.Problem {
 // checkIPv6 is the IPv6 part of Check. IPv6 has no rp_filter, and forwarding is not switched per interface.
 func (a *Applier) checkIPv6() (problems []cluster.Problem) {
 	report := func(kind *cluster.ProblemKind, object cluster.Object, format string, args ...any) {
-		problems = append(problems, kind.On(object, fmt.Sprintf(format, args...)).HarmingFamily(true))
+		problems = append(problems, kind.On(object, fmt.Sprintf(format, args...)).HarmingFamily(inet.IPv6))
 	}
 	forwarding := cluster.KindSysctl.Named("net.ipv6.conf.all.forwarding")
 	switch forwards, err := a.conn.netconf(unix.AF_INET6, netconfaAll, netconfaForwarding); {
@@ -106,7 +107,7 @@ func (a *Applier) checkIPv6() (problems []cluster.Problem) {
 				"and accept_ra to 2 on the interface where a router advertises the default route")
 	}
 	underlay, err := a.recentUnderlay(a.localIPv6)
-	outerMTU := underlay.familyMTU(true)
+	outerMTU := underlay.familyMTU(inet.IPv6)
 	// An endpoint on lo says nothing about the network's MTU. underlayOf then takes the smallest MTU of the other interfaces.
 	if underlay.loopback {
 		_, underlay, outerMTU, err = a.underlayOf(a.localIPv6)

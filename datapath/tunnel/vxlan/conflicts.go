@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Conflicts reports other software on this host that uses Sallyport's tunnel port, routing tables, ip rule priority or mark bits.
@@ -50,7 +51,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	//   - 5300, for routing by source address
 	//   - 5365 to 5394, the "outward" tables, with each VIP's routes to partners
 	//   - 5333 to 5362, for inbound connections
-	outward := a.cfg.Outward(false, nil)
+	outward := a.cfg.Outward(inet.IPv4, nil)
 	for _, r := range rules {
 		isOutward := outward.FirstTable <= r.Table && r.Table <= outward.LastTable && !r.Nop
 		if r.protocol == tunnel.Protocol && (r.Table == firstTable || isOutward || replyTable < r.Table && r.Table <= replyTable+a.cfg.Marks.ReplySlot()) {
@@ -59,7 +60,7 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	}
 	// Check the ip rules of other software, in the address families that are in use.
 	for _, r := range rules {
-		if r.protocol == tunnel.Protocol || tableNoun[familyOf(r.IPv6)] == "" {
+		if r.protocol == tunnel.Protocol || tableNoun[r.Family.AF()] == "" {
 			continue
 		}
 		r.Src = netip.Prefix{} // leave the source out of the problem's name, as earlier releases do

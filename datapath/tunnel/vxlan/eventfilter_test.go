@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestOwnRoutesQueueNoEvents(t *testing.T) {
@@ -25,7 +26,7 @@ func TestOwnRoutesQueueNoEvents(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer sock.Close()
-	none := tunnel.OneTable(false, cfg.TableBase)
+	none := tunnel.OneTable(inet.IPv4, cfg.TableBase)
 	one := none
 	one.Routes = []tunnel.Route{{Table: cfg.TableBase, Dst: netip.MustParsePrefix("10.244.1.1/32")}}
 	if err := errors.Join(a.ApplyRoutes(t.Context(), one), a.ApplyRoutes(t.Context(), none)); err != nil {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // foreign is what others may have around, some of it in our very tables.
@@ -298,13 +299,13 @@ func TestErrorsNameObjectAndCure(t *testing.T) {
 		{"address on our device only", "ip link add sallyold type vxlan external gpe dstport 1; ip addr add 192.0.2.9/32 dev sallyold",
 			cfg.GatewayPlan(netip.MustParseAddr("192.0.2.9"), nil), []string{"no interface"}},
 		{"no address", "", tunnel.Plan{}, []string{"--node-ip"}},
-		{"no address of IPv6", "", tunnel.Plan{IPv6: true, Rules: down.Rules}, []string{"in IPv6", "InternalIP"}},
+		{"no address of IPv6", "", tunnel.Plan{Family: inet.IPv6, Rules: down.Rules}, []string{"in IPv6", "InternalIP"}},
 		{"no such address of IPv6", "", cfg.GatewayPlan(netip.MustParseAddr("2001:db8:2::9"), nil), []string{"2001:db8:2::9", "2001:db8:2::1 on eth0", "--node-ip"}},
 		{"IPv6 is off", "sysctl -qw net.ipv6.conf.all.disable_ipv6=1", cfg.GatewayPlan(localIPv6, nil), []string{"2001:db8:2::1", "disable_ipv6 to 0", "ipv6.disable=1"}},
 		{"IPv6 is off on new devices", "sysctl -qw net.ipv6.conf.default.disable_ipv6=1", cfg.GatewayPlan(localIPv6, nil), []string{"sally0", "net.ipv6.conf.sally0.disable_ipv6"}},
 		{"too narrow for IPv6", "ip addr add 2001:db8:3::1/64 dev lo; ip link set eth0 mtu 1300",
 			cfg.GatewayPlan(netip.MustParseAddr("2001:db8:3::1"), nil), []string{"sally0 has an MTU of 1264", "2001:db8:3::1 to 1336 or more"}},
-		{"rule of the other family", "", tunnel.Plan{IPv6: true, Local: localIPv6, FirstTable: 5331, LastTable: 5331, Rules: down.Rules}, []string{"ip rule 95", "address family"}},
+		{"rule of the other family", "", tunnel.Plan{Family: inet.IPv6, Local: localIPv6, FirstTable: 5331, LastTable: 5331, Rules: down.Rules}, []string{"ip rule 95", "address family"}},
 		{"port of another GPE device", "ip link add other0 type vxlan external gpe dstport 4793", down, []string{"4793", "VXLAN device other0", "--tunnel-port"}},
 		{"port of a plain device", "ip link add other0 type vxlan id 3 dstport 4793; ip link set other0 up", down, []string{"4793", "VXLAN device other0", "--tunnel-port"}},
 		{"name of a bridge", "ip link add sally0 type bridge", down, []string{"sally0", "bridge", "not Sallyport's"}},

@@ -9,6 +9,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 )
@@ -40,8 +41,8 @@ type link struct {
 }
 
 // familyMTU returns the interface's MTU for an address family.
-func (l link) familyMTU(ipv6 bool) int {
-	if ipv6 {
+func (l link) familyMTU(family inet.Family) int {
+	if family == inet.IPv6 {
 		return l.mtuIPv6
 	}
 	return l.mtu

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // TestWhatOthersTakeAwayIsTold and put back by the next Apply; what we change is not told.
@@ -106,8 +107,8 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		}
 	}
 	// A plan that needs no tunnel.
-	direct := tunnel.OneTable(plan.IPv6, cfg.ProhibitTable())
-	direct.Rules = []tunnel.Rule{{IPv6: plan.IPv6, Table: direct.FirstTable, Priority: 200}}
+	direct := tunnel.OneTable(plan.Family, cfg.ProhibitTable())
+	direct.Rules = []tunnel.Rule{{Family: plan.Family, Table: direct.FirstTable, Priority: 200}}
 	direct.Routes = []tunnel.Route{{Table: direct.FirstTable, Dst: netip.PrefixFrom(s.one, 0).Masked(), Type: tunnel.Unicast, Device: "eth1"}}
 	ip("link add eth1 up type veth peer name peer1")
 	ip("link set peer1 up")
@@ -133,7 +134,7 @@ func takenAwayIsTold(t *testing.T, s *stack) {
 		}
 		await.True(t, "an event leads to the repair after "+lines[0], func() bool {
 			reported := moved.Load() || len(told) > 0
-			return reported && a.Repair(ctx, false) == nil && a.Repair(ctx, true) == nil && lacking() == 0
+			return reported && a.Repair(ctx, inet.IPv4) == nil && a.Repair(ctx, inet.IPv6) == nil && lacking() == 0
 		})
 		for len(told) > 0 {
 			await.From(t, told)

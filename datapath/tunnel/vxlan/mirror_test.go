@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
@@ -77,7 +78,7 @@ func mirrorFollowsEverybody(t *testing.T, s *stack) {
 		nodeOf[numbered(s.pod, i)] = s.two
 	}
 	table := cfg.GatewayPlan(s.one, nil).FirstTable
-	m := mirrorOf(t, a, familyOf(s == ipv6), table, mirrorBufferSize)
+	m := mirrorOf(t, a, inet.FamilyOf(s.one).AF(), table, mirrorBufferSize)
 	pod := func() netip.Addr { return numbered(s.pod, random.IntN(60)) }
 	others := []func() string{
 		func() string { return ip("route del table %d %s", table, pod()) },

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
@@ -98,17 +99,17 @@ func TestOrder(t *testing.T) {
 // the plan, the other program has all it had, and nothing is left to do.
 func TestAnyStateToAnyState(t *testing.T) {
 	for _, s := range bothStacks {
-		t.Run(s.name, func(t *testing.T) { anyStateToAnyState(t, s, s == ipv6) })
+		t.Run(s.name, func(t *testing.T) { anyStateToAnyState(t, s, inet.FamilyOf(s.one)) })
 	}
 }
 
-func anyStateToAnyState(t *testing.T, s *stack, six bool) {
+func anyStateToAnyState(t *testing.T, s *stack, family inet.Family) {
 	host(t)
 	cfg := tunnel.DefaultConfig()
 	a := applier(t, cfg)
 	other := tunnel.Plan{
-		IPv6: six, Local: s.one, FirstTable: 5400, LastTable: 5400,
-		Rules:  []tunnel.Rule{{IPv6: six, Value: 0x3f00, Mask: 0x3f00, Table: 5400, Priority: 95}},
+		Family: family, Local: s.one, FirstTable: 5400, LastTable: 5400,
+		Rules:  []tunnel.Rule{{Family: family, Value: 0x3f00, Mask: 0x3f00, Table: 5400, Priority: 95}},
 		Routes: []tunnel.Route{{Table: 5400, Dst: netip.PrefixFrom(s.pod, s.pod.BitLen()), Remote: s.vip}},
 	}
 	apply(t, a, other)
@@ -126,14 +127,14 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 	})
 	rule := rapid.Custom(func(t *rapid.T) tunnel.Rule {
 		return tunnel.Rule{
-			IPv6: six, Value: rapid.SampledFrom([]uint32{0, 0x100, 0x200}).Draw(t, "value"), Mask: rapid.SampledFrom([]uint32{0x300, 0x3f00}).Draw(t, "mask"),
+			Family: family, Value: rapid.SampledFrom([]uint32{0, 0x100, 0x200}).Draw(t, "value"), Mask: rapid.SampledFrom([]uint32{0x300, 0x3f00}).Draw(t, "mask"),
 			Table: rapid.SampledFrom(tables).Draw(t, "table"), Priority: rapid.IntRange(95, 96).Draw(t, "priority"),
 		}
 	})
 	place := keyOf
 	rapid.Check(t, func(rt *rapid.T) {
 		plan := tunnel.Plan{
-			IPv6: six, Local: s.one, FirstTable: 5301, LastTable: 5303,
+			Family: family, Local: s.one, FirstTable: 5301, LastTable: 5303,
 			Rules:  rapid.SliceOfDistinct(rule, rapid.ID[tunnel.Rule]).Draw(rt, "rules"),
 			Routes: rapid.SliceOfDistinct(route, place).Draw(rt, "routes"),
 		}
@@ -168,8 +169,8 @@ func anyStateToAnyState(t *testing.T, s *stack, six bool) {
 		if err := a.Apply(t.Context(), plan); err != nil {
 			rt.Fatal(err)
 		}
-		list, err := a.conn.sortedRoutes(familyOf(six), 5301, 5303, 0, 0)
-		rules, err2 := a.conn.rules(familyOf(six))
+		list, err := a.conn.sortedRoutes(family.AF(), 5301, 5303, 0, 0)
+		rules, err2 := a.conn.rules(family.AF())
 		if err := errors.Join(err, err2); err != nil {
 			rt.Fatal(err)
 		}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // From include/uapi/linux/lwtunnel.h and rtnetlink.h; x/sys/unix lacks them. IPv6 uses the same numbers.
@@ -225,7 +226,7 @@ func (e *kernelRoute) String() string {
 // putRoute returns the request that adds a route, or replaces the route with its key.
 func putRoute(r tunnel.Route, ourEnd localEnd, replace bool) request {
 	msg := &nl.RtMsg{RtMsg: unix.RtMsg{
-		Family: familyOf(r.Dst.Addr().Is6()), Dst_len: uint8(r.Dst.Bits()),
+		Family: inet.FamilyOf(r.Dst.Addr()).AF(), Dst_len: uint8(r.Dst.Bits()),
 		Protocol: tunnel.Protocol, Scope: unix.RT_SCOPE_UNIVERSE, Type: kernelType(r),
 	}}
 	attrs := []*nl.RtAttr{attr(unix.RTA_TABLE, u32(r.Table))}

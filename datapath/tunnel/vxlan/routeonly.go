@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/datapath/tunnel"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // routeOnlyPlan is a plan that was passed to ApplyRoutes: ip rules and kernel routes that do not lead into the tunnel.
@@ -24,7 +25,7 @@ type routeOnlyPlan struct {
 func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.routeOnly = slices.DeleteFunc(a.routeOnly, func(p *routeOnlyPlan) bool { return p.IPv6 == plan.IPv6 && p.FirstTable == plan.FirstTable })
+	a.routeOnly = slices.DeleteFunc(a.routeOnly, func(p *routeOnlyPlan) bool { return p.Family == plan.Family && p.FirstTable == plan.FirstTable })
 	plan, errUnusable := usablePart(plan)
 	p := &routeOnlyPlan{Plan: plan}
 	if len(plan.Routes)+len(plan.Rules) > 0 {
@@ -35,11 +36,11 @@ func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 
 // Repair applies again the route-only plans of one address family that need it: their last apply has failed, or Watch has found
 // a route or rule missing.
-func (a *Applier) Repair(ctx context.Context, v6 bool) (err error) {
+func (a *Applier) Repair(ctx context.Context, family inet.Family) (err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, p := range a.routeOnly {
-		if p.needsRepair && p.IPv6 == v6 {
+		if p.needsRepair && p.Family == family {
 			err = errors.Join(err, a.applyRouteOnly(ctx, p))
 		}
 	}
@@ -89,7 +90,7 @@ func (a *Applier) lister(plan tunnel.Plan, ourEnd localEnd) routeLister {
 		protocol = tunnel.Protocol
 	}
 	return func(first, last, sizeHint int) ([]*kernelRoute, error) {
-		all, err := a.conn.sortedRoutes(familyOf(plan.IPv6), first, last, protocol, sizeHint)
+		all, err := a.conn.sortedRoutes(plan.Family.AF(), first, last, protocol, sizeHint)
 		return slices.DeleteFunc(all, func(e *kernelRoute) bool {
 			return plan.SharedTableDevice != "" && e.oif != ourEnd.devices[plan.SharedTableDevice]
 		}), err

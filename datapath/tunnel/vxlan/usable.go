@@ -19,7 +19,7 @@ func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
 	var last key // of the last accepted route; the routes are sorted, so a duplicate comes right after it
 	checkRoute := func(r tunnel.Route) (err error) {
 		switch {
-		case r.Dst.Addr().Is6() != plan.IPv6 || r.Remote.IsValid() && r.Remote.Is6() != plan.Local.Is6(), r.Src.IsValid() && r.Src.Is6() != plan.IPv6:
+		case !plan.Family.Has(r.Dst.Addr()) || r.Remote.IsValid() && r.Remote.Is6() != plan.Local.Is6(), r.Src.IsValid() && !plan.Family.Has(r.Src):
 			err = fmt.Errorf("route %s in table %d to tunnel end %s: not of the address family of this host's end, %s", r.Dst, r.Table, r.Remote, plan.Local)
 		case !r.Dst.IsValid() || r.Dst != r.Dst.Masked():
 			err = fmt.Errorf("route %s in table %d: not a network", r.Dst, r.Table)
@@ -54,7 +54,7 @@ func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
 		switch {
 		case r.Table < plan.FirstTable || r.Table > plan.LastTable:
 			errs = append(errs, fmt.Errorf("%s: outside of tables %d to %d", ruleString(r), plan.FirstTable, plan.LastTable))
-		case r.IPv6 != plan.IPv6:
+		case r.Family != plan.Family:
 			errs = append(errs, fmt.Errorf("%s: not of the address family of this host's end, %s", ruleString(r), plan.Local))
 		default:
 			rules = append(rules, r)

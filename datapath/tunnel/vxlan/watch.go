@@ -159,7 +159,7 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 	//     software uses the table too (SharedTableDevice is set), only an object with our protocol number counts.
 	managesTable := func(table int, hasOurProtocol bool) bool {
 		return (routeCopy.last != 0 && routeCopy.first <= table && table <= routeCopy.last) || a.markForRepair(func(p tunnel.Plan) bool {
-			return familyOf(p.IPv6) == routeCopy.family && p.FirstTable <= table && table <= p.LastTable && (hasOurProtocol || p.SharedTableDevice == "")
+			return p.Family.AF() == routeCopy.family && p.FirstTable <= table && table <= p.LastTable && (hasOurProtocol || p.SharedTableDevice == "")
 		})
 	}
 	switch m.Header.Type {

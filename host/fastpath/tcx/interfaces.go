@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	rtnetlink "github.com/sallyport/sallyport/internal/netlink"
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
 	"github.com/sallyport/sallyport/internal/uplink"
@@ -47,7 +48,7 @@ func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, 
 		case err != nil:
 			return found, "", fmt.Errorf("read interface %d: %w", index, err)
 		case l.Attrs().Flags&net.FlagLoopback != 0 || l.Type() == "dummy":
-			indexes = append(indexes, defaultInterfaces(local.Is6())...)
+			indexes = append(indexes, defaultInterfaces(inet.FamilyOf(local))...)
 		default:
 			indexes = append(indexes, index)
 		}
@@ -86,17 +87,17 @@ func interfacesWith(addr netip.Addr) (indexes []int, _ error) {
 }
 
 // defaultInterfaces returns the interfaces of the next hops of a family's default route.
-func defaultInterfaces(v6 bool) (indexes []int) {
-	for _, hop := range uplink.Hops(uplink.DefaultRouteProbe(v6), 0) {
+func defaultInterfaces(family inet.Family) (indexes []int) {
+	for _, hop := range uplink.Hops(uplink.DefaultRouteProbe(family), 0) {
 		indexes = append(indexes, hop.Index)
 	}
 	return indexes
 }
 
 // usable is usableOf for a named interface, or for those of a family's default route if the name is "".
-func usable(name string, v6 bool, rejected map[string]string) (Interfaces, error) {
+func usable(name string, family inet.Family, rejected map[string]string) (Interfaces, error) {
 	if name == "" {
-		return usableOf(defaultInterfaces(v6), rejected)
+		return usableOf(defaultInterfaces(family), rejected)
 	}
 	l, err := netlink.LinkByName(name)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/released"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Gateways of two versions side by side must agree on all of it, the routes' numbers included.
@@ -38,7 +39,7 @@ func TestReleasedManifestsMeanTheSame(t *testing.T) {
 		for _, p := range plan.Pods {
 			for rank, r := range p.Routes {
 				lines = append(lines, fmt.Sprintf("pod %s/%s at %s on %s leaves by %s, as choice %d", p.Namespace, p.Name, p.Addr, p.Node, plan.Routes[r].Name, rank+1))
-				if pool := plan.Routes[r].Pool(p.Addr.Is6()); pool.Pooled() {
+				if pool := plan.Routes[r].Pool(inet.FamilyOf(p.Addr)); pool.Pooled() {
 					lines = append(lines, fmt.Sprintf("pod %s/%s at %s uses %s of the pool of %s", p.Namespace, p.Name, p.Addr, pool.VIPFor(p), pool.Name))
 				}
 			}
@@ -63,7 +64,7 @@ func withoutImplied(plan cluster.Plan) cluster.Plan {
 	}
 	for i, p := range plan.Pods {
 		plan.Pods[i].Routes = slices.DeleteFunc(slices.Clone(p.Routes), func(i int) bool {
-			r := plan.Of(p.Addr.Is6()).Routes[i]
+			r := plan.Of(inet.FamilyOf(p.Addr)).Routes[i]
 			return len(r.VIPs)+len(r.Hosts)+len(r.Destinations) == 0
 		})
 	}

@@ -13,6 +13,7 @@ import (
 	"k8s.io/utils/ptr"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // This file converts the EndpointSlices of the Services that answer inbound connections to a VIP (callbacks), and joins them with
@@ -166,12 +167,12 @@ func (c CallbackService) withPods(ownSlices []Endpoints, maxPods int) (s cluster
 	}
 	for i := range s.Ports {
 		p := &s.Ports[i] // its name is c.names[i]
-		for _, v6 := range []bool{false, true} {
+		for _, family := range inet.Families {
 			var ready, draining []netip.AddrPort
 			for j, e := range ownSlices {
 				if port, has := targets[j][portName{c.names[i], p.Protocol}]; has {
 					// Take one pod more than maxPods, to see whether the list is cut.
-					ready, draining = appendFamily(ready, e.Addrs, v6, port, maxPods+1), appendFamily(draining, e.Draining, v6, port, maxPods+1)
+					ready, draining = appendFamily(ready, e.Addrs, family, port, maxPods+1), appendFamily(draining, e.Draining, family, port, maxPods+1)
 				}
 			}
 			if len(ready) == 0 {
@@ -186,13 +187,13 @@ func (c CallbackService) withPods(ownSlices []Endpoints, maxPods int) (s cluster
 }
 
 // appendFamily appends up to maxPods addresses of one family from a sorted list, each with the port.
-func appendFamily(to []netip.AddrPort, sorted []netip.Addr, v6 bool, port uint16, maxPods int) []netip.AddrPort {
+func appendFamily(to []netip.AddrPort, sorted []netip.Addr, family inet.Family, port uint16, maxPods int) []netip.AddrPort {
 	split, _ := slices.BinarySearchFunc(sorted, netip.IPv6Unspecified(), netip.Addr.Compare)
-	family := sorted[:split]
-	if v6 {
-		family = sorted[split:]
+	addrs := sorted[:split]
+	if family == inet.IPv6 {
+		addrs = sorted[split:]
 	}
-	for _, a := range family[:min(maxPods, len(family))] {
+	for _, a := range addrs[:min(maxPods, len(addrs))] {
 		to = append(to, netip.AddrPortFrom(a, port))
 	}
 	return to

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Event is a Kubernetes event, to be recorded once on an object.
@@ -80,7 +81,7 @@ func PodEvents(pods []cluster.Pod, plan cluster.Plan, problems []cluster.Problem
 		for _, i := range slices.Compact(indexes) {
 			r := plan.Routes[i]
 			// The pod's egress IPs on this route, for IPv4 and IPv6. A family without a VIP gives the zero Addr.
-			vips := []netip.Addr{r.Sources.Of(r.Pool(false).VIPFor(planned[o])), r.Sources.Of(r.Pool(true).VIPFor(planned[o]))}
+			vips := []netip.Addr{r.Sources.Of(r.Pool(inet.IPv4).VIPFor(planned[o])), r.Sources.Of(r.Pool(inet.IPv6).VIPFor(planned[o]))}
 			vips = slices.DeleteFunc(vips, func(vip netip.Addr) bool { return !vip.IsValid() })
 			routeText := fmt.Sprintf("%s (VIP %s)", r.Name, addresses(vips))
 			causes := dropCauses[cluster.KindRoute.Named(r.Name)]

@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 func TestReadyFollowsOutages(t *testing.T) {
 	noRoute := cluster.Routing.WithSubject("203.0.113.0/24")
-	stopped := cluster.Outage{Harm: cluster.Forwarding.OfFamily(false)}
+	stopped := cluster.Outage{Harm: cluster.Forwarding.OfFamily(inet.IPv4)}
 	// Each letter is a second. In faults, x has the outage and the other holder's faults, and m moves the first VIP here.
 	for name, c := range map[string]struct {
 		own           cluster.Outage
@@ -24,7 +25,7 @@ func TestReadyFollowsOutages(t *testing.T) {
 		"a rollout follows the repair":      {stopped, 0, "xxxxxm....m...m....", "TTTTFFFFFFFFFFFFFTT"},
 		"a standby's stale verdict":         {stopped, 0, "xxxxx.mx..", "TTTTFTTTTT"},
 		"old evidence":                      {cluster.Outage{Harm: cluster.Firewall.OfAll(), Stale: true}, 0, "xxxxxx", "TTTTTT"},
-		"the other family":                  {cluster.Outage{Harm: cluster.Forwarding.OfFamily(true)}, 0, "xxxxxx", "TTTTTT"},
+		"the other family":                  {cluster.Outage{Harm: cluster.Forwarding.OfFamily(inet.IPv6)}, 0, "xxxxxx", "TTTTTT"},
 		"another route":                     {cluster.Outage{Harm: noRoute.Of(lowest), Route: "kyc"}, 0, "xxxxxx", "TTTTTT"},
 		"only a standby has it":             {cluster.Outage{Harm: noRoute.Of(other)}, cluster.Credentials, "xxxxxx", "TTTTTT"},
 		"the other holder shares it":        {cluster.Outage{Harm: noRoute.Of(other)}, noRoute, "xxxxxx.", "TTTTFFT"},

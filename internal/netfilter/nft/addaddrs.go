@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
@@ -16,7 +17,7 @@ func AddAddrs(set string, addrs []netip.Addr, tables ...string) error {
 		for _, name := range tables {
 			for _, addr := range addrs {
 				var tx wire.Transaction
-				table := wire.Table{Family: wire.IP(addr.Is6()), Name: name}
+				table := wire.Table{Family: wire.IP(inet.FamilyOf(addr)), Name: name}
 				tx.AddElements(table, wire.Set{Name: objectName(set)}, wire.Element{Key: wire.Addr(addr)})
 				if failure := c.Commit(&tx); failure != nil && !errors.Is(failure, unix.ENOENT) {
 					err = errors.Join(err, fmt.Errorf("add %s to table %s: %w", addr, table, failure))

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
@@ -42,7 +43,7 @@ func (a *Applier) Apply(_ context.Context, t netfilter.Table) error {
 	var want *wantedTable
 	var invalid error
 	compiled := make(chan struct{})
-	m := a.mirror(wire.Table{Family: wire.IP(t.IPv6), Name: t.Name})
+	m := a.mirror(wire.Table{Family: wire.IP(t.Family), Name: t.Name})
 	go func() { // compiles while the table is read, which has to happen on the caller's thread
 		m.cache.startApply()
 		want, invalid = compileWith(t, m.cache)
@@ -127,8 +128,8 @@ func (a *Applier) Counters(_ context.Context, table string) (map[string]netfilte
 }
 
 // CountersOf is Counters for one address family.
-func (a *Applier) CountersOf(_ context.Context, table string, v6 bool) (map[string]netfilter.Counts, error) {
-	return sumCounters(wire.Table{Family: wire.IP(v6), Name: table})
+func (a *Applier) CountersOf(_ context.Context, table string, family inet.Family) (map[string]netfilter.Counts, error) {
+	return sumCounters(wire.Table{Family: wire.IP(family), Name: table})
 }
 
 func sumCounters(tables ...wire.Table) (map[string]netfilter.Counts, error) {
@@ -149,11 +150,11 @@ func sumCounters(tables ...wire.Table) (map[string]netfilter.Counts, error) {
 }
 
 // Remove deletes one of Sallyport's tables, in one address family.
-func (a *Applier) Remove(_ context.Context, table string, v6 bool) error {
+func (a *Applier) Remove(_ context.Context, table string, family inet.Family) error {
 	if !strings.HasPrefix(table, "sally") {
 		return fmt.Errorf("remove table %s: not a Sallyport table", table)
 	}
-	return a.remove(func(name string) bool { return name == table || name == table+standInSuffix }, wire.IP(v6))
+	return a.remove(func(name string) bool { return name == table || name == table+standInSuffix }, wire.IP(family))
 }
 
 // Cleanup deletes all of Sallyport's tables, whatever version made them, except those that are named.

@@ -8,15 +8,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
 // called is a table that lets some of the pods connect to ports of an address, where the servers of the three ways answer.
-func called(v6 bool, at string, ports []nf.BalancedPort, byTCP, byUDP []nf.Target) nf.Table {
+func called(family inet.Family, at string, ports []nf.BalancedPort, byTCP, byUDP []nf.Target) nf.Table {
 	vip, none := netip.MustParseAddr(at), masked(0)
 	sources := []nf.Source{{Addr: vip, Protocol: 6, Port: 443}, {Addr: vip, Protocol: 17, Port: 443, Class: 1}, {Addr: vip, Protocol: 17, Port: 444, Class: 1}}
 	return nf.Table{
-		Name: tableName, IPv6: v6, Counters: []string{"refused", "nobody", "midway"},
+		Name: tableName, Family: family, Counters: []string{"refused", "nobody", "midway"},
 		Classifiers: []nf.Classifier{{
 			Name: "callers", Inbound: true, Sources: sources, Classes: [][]nf.Target{byTCP, byUDP},
 		}},
@@ -46,7 +47,7 @@ func TestCallers(t *testing.T) {
 		}
 		return out
 	}
-	table := called(false, vip,
+	table := called(inet.IPv4, vip,
 		[]nf.BalancedPort{answer(at, 6, 443, servers[0]+":8080"), answer(at, 17, 443, servers[0]+":444"), answer(at, 17, 444)},
 		[]nf.Target{target(markB, pods[0]+"/31")}, []nf.Target{target(markB, pods[0]+"/31"), target(markB, pods[2]+"/32")})
 	l.apply(table)
@@ -86,7 +87,7 @@ func TestCallers(t *testing.T) {
 
 	t.Run("IPv6", func(t *testing.T) {
 		six := netip.MustParseAddr(vip6)
-		l.apply(called(true, vip6, []nf.BalancedPort{answer(six, 6, 443, "["+server6+"]:8080"), answer(six, 17, 443, "["+server6+"]:8080")},
+		l.apply(called(inet.IPv6, vip6, []nf.BalancedPort{answer(six, 6, 443, "["+server6+"]:8080"), answer(six, 17, 443, "["+server6+"]:8080")},
 			[]nf.Target{target(markB, pods6[0]+"/128")}, []nf.Target{target(markB, pods6[0]+"/128")}))
 		for _, network := range []string{"tcp", "udp"} {
 			if seen := l.via("out", network, pods6[0], "["+vip6+"]:443").seen.Addr(); seen != netip.MustParseAddr(pods6[0]) {
@@ -136,7 +137,7 @@ func TestAffinity(t *testing.T) {
 		for _, i := range by {
 			port.By = append(port.By, netip.MustParseAddrPort(servers[i]+":443"))
 		}
-		l.apply(called(false, vip, []nf.BalancedPort{port}, anyone, anyone))
+		l.apply(called(inet.IPv4, vip, []nf.BalancedPort{port}, anyone, anyone))
 		for _, pod := range pods {
 			talk, err := l.dial("tcp", pod, 0, vip+":443")
 			if err != nil {
@@ -174,9 +175,9 @@ func TestALargeSpreadChanges(t *testing.T) {
 	for port := range uint16(600) {
 		ports[0].By = append(ports[0].By, netip.AddrPortFrom(netip.MustParseAddr(servers[0]), 10000+port))
 	}
-	l.apply(called(false, vip, ports, anyone, anyone))
+	l.apply(called(inet.IPv4, vip, ports, anyone, anyone))
 	ports[0].By = ports[1].By
-	l.apply(called(false, vip, ports, anyone, anyone))
+	l.apply(called(inet.IPv4, vip, ports, anyone, anyone))
 	l.via("out", "tcp", pods[0], vip+":443")
 	l.via("out", "udp", pods[0], vip+":443") // its element was not to change
 }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
@@ -16,9 +17,9 @@ import (
 // Digest returns a hash of other programs' rules that a packet of the address family can meet at the hook. Callers compare
 // two digests to learn whether the host's firewall has changed. Traffic does not change the hash, and neither does writing
 // the same rules again. It leaves out the elements of sets.
-func Digest(at netfilter.Hook, v6 bool) (uint64, error) {
+func Digest(at netfilter.Hook, family inet.Family) (uint64, error) {
 	sum := fnv.New64a()
-	for _, f := range []family{wire.IP(v6), wire.Inet} {
+	for _, f := range []wire.Family{wire.IP(family), wire.Inet} {
 		tables, err := withConn(func(c *wire.Conn) (map[string]uint32, error) { return c.Tables(f) })
 		if err != nil {
 			return 0, fmt.Errorf("list the tables of family %s: %w", f, err)

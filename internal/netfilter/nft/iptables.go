@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
 
@@ -14,8 +15,8 @@ const IPTablesFilter = "filter"
 
 // FilterChain reads a chain of iptables-nft's filter table, at a hundredth of the cost of running iptables. It returns
 // whether the policy is DROP, and each rule's comment, "" for none. A chain that does not exist drops nothing.
-func FilterChain(v6 bool, name string) (drops bool, comments []string, err error) {
-	f := wire.IP(v6)
+func FilterChain(family inet.Family, name string) (drops bool, comments []string, err error) {
+	f := wire.IP(family)
 	// ask calls its first function with each attribute of the reply, and the second, unused here, at the end of each object.
 	chain := map[uint16]string{unix.NFTA_CHAIN_TABLE: IPTablesFilter, unix.NFTA_CHAIN_NAME: name}
 	errChain := ask(wire.Query{Message: unix.NFT_MSG_GETCHAIN, Family: f, Names: chain, One: true}, func(kind uint16, value string) error {

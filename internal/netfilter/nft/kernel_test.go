@@ -19,6 +19,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 	"github.com/sallyport/sallyport/snat"
@@ -83,14 +84,14 @@ func realTables(t *testing.T) []nf.Table {
 		t.Fatal(err)
 	}
 	gw := snat.Config{Tunnel: cfg, Zone: 7, NodePorts: nf.Ports{First: 30000, Last: 32767}}
-	return []nf.Table{steer.Node{Tunnel: cfg, Plan: plan, VIPs: policyRoutes}.Table(), snat.Table(gw, false, plan, policyRoutes)}
+	return []nf.Table{steer.Node{Tunnel: cfg, Plan: plan, VIPs: policyRoutes}.Table(), snat.Table(gw, inet.IPv4, plan, policyRoutes)}
 }
 
 func TestApplyWithNothingToDoWritesNothing(t *testing.T) {
 	netns.Test(t)
 	a, ctx := applier(t), context.Background()
 	tables := realTables(t)
-	six := nf.Table{Name: steer.TableName, IPv6: true, Counters: []string{"drop"}, Sets: []nf.Set{{Name: "vips", Addrs: []netip.Addr{netip.MustParseAddr("2001:db8::10")}}},
+	six := nf.Table{Name: steer.TableName, Family: inet.IPv6, Counters: []string{"drop"}, Sets: []nf.Set{{Name: "vips", Addrs: []netip.Addr{netip.MustParseAddr("2001:db8::10")}}},
 		Chains: []nf.Chain{
 			{Name: "keep", Hook: nf.PostroutingNAT, Rules: []nf.Rule{{Action: nf.KeepSource{}}}},
 			{Name: "steer", Hook: nf.PreroutingMangle, Rules: []nf.Rule{
@@ -305,7 +306,7 @@ func TestApplyFromAnywhere(t *testing.T) {
 		}
 		fresh := table
 		fresh.Name = "sally_fresh"
-		if err := errors.Join(a.Remove(ctx, fresh.Name, false), a.Apply(ctx, fresh)); err != nil {
+		if err := errors.Join(a.Remove(ctx, fresh.Name, inet.IPv4), a.Apply(ctx, fresh)); err != nil {
 			t.Fatal(err)
 		}
 		got, want := nft(t, "-s", "-t", "list", "table", "ip", table.Name), nft(t, "-s", "-t", "list", "table", "ip", fresh.Name)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/await"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -28,7 +29,7 @@ func TestLifecycle(t *testing.T) {
 	table.Sets = []nf.Set{{Name: "peers", Addrs: addrs("192.0.2.1", "192.0.2.2")}}
 	other := table
 	other.Name = "sally_other"
-	six := nf.Table{Name: tableName, IPv6: true, Chains: []nf.Chain{{Name: "drop", Hook: nf.ForwardFilter, Rules: []nf.Rule{{Match: nf.Match{In: "none0"}, Action: nf.Drop{}}}}}}
+	six := nf.Table{Name: tableName, Family: inet.IPv6, Chains: []nf.Chain{{Name: "drop", Hook: nf.ForwardFilter, Rules: []nf.Rule{{Match: nf.Match{In: "none0"}, Action: nf.Drop{}}}}}}
 	l.apply(table)
 	l.via("b", "udp", pods[0], servers[0]+":443")
 	l.expect(map[string]uint64{"by_b": 1, "by_c": 0, "selected": 0, "unselected": 0})
@@ -48,7 +49,7 @@ func TestLifecycle(t *testing.T) {
 
 	l.apply(other)
 	l.apply(six)
-	l.in(func() error { return l.applier.Remove(context.Background(), other.Name, false) })
+	l.in(func() error { return l.applier.Remove(context.Background(), other.Name, inet.IPv4) })
 	l.via("b", "udp", pods[0], servers[0]+":443")
 	l.in(func() error { return l.applier.Cleanup(context.Background()) })
 	if after := l.dump(); after != before {
@@ -56,7 +57,7 @@ func TestLifecycle(t *testing.T) {
 	}
 	l.via("out", "udp", pods[0], servers[0]+":443")
 	l.in(func() error { return l.applier.Cleanup(context.Background()) }) // nothing to do is no error
-	l.in(func() error { return l.applier.Remove(context.Background(), tableName, false) })
+	l.in(func() error { return l.applier.Remove(context.Background(), tableName, inet.IPv4) })
 }
 
 // TestRepair checks that Apply undoes what others did to our objects.

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
@@ -141,7 +142,7 @@ func TestATableOfBeforeIsReplaced(t *testing.T) {
 	if pending, err := a.Pending(ctx, table, nil); err != nil || len(pending) > 0 {
 		t.Errorf("pending %v, %v", pending, err)
 	}
-	if err := a.Remove(ctx, table.Name, false); err != nil {
+	if err := a.Remove(ctx, table.Name, inet.IPv4); err != nil {
 		t.Error(err)
 	}
 	if after := nft(t, "list tables"); after != "" {
@@ -157,7 +158,7 @@ func TestALeftOverStandInDoesNotLockTheOwnerOut(t *testing.T) {
 	nft(t, "add table ip6 sally_test"+standInSuffix)
 	four := nf.Table{Name: "sally_test", Chains: []nf.Chain{{Name: "first"}}}
 	changed := nf.Table{Name: "sally_test", Chains: []nf.Chain{{Name: "second"}}}
-	for _, table := range []nf.Table{four, {Name: "sally_test", IPv6: true}, changed} {
+	for _, table := range []nf.Table{four, {Name: "sally_test", Family: inet.IPv6}, changed} {
 		if err := a.Apply(ctx, table); err != nil {
 			t.Fatal(err)
 		}

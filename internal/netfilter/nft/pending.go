@@ -15,7 +15,7 @@ import (
 // Pending compares t with the kernel, and returns the parts that are missing or different there. It changes nothing. Of the
 // set elements it reports only those that concern the addresses in about, because other pods come and go all the time.
 func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Addr) ([]netfilter.Pending, error) {
-	f := wire.IP(t.IPv6)
+	f := wire.IP(t.Family)
 	want, err := compile(t)
 	if err != nil {
 		return nil, err

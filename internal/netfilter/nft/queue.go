@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft/wire"
 )
@@ -18,8 +19,8 @@ const QueueTable = "sally_dns"
 const queuePriority = 201
 
 // KeepQueue makes the kernel's QueueTable of one address family equal to q, or removes the table if q is nil.
-func KeepQueue(k *TableReconciler, v6 bool, q *netfilter.Queue) error {
-	table := wire.Table{Family: wire.IP(v6), Name: QueueTable}
+func KeepQueue(k *TableReconciler, family inet.Family, q *netfilter.Queue) error {
+	table := wire.Table{Family: wire.IP(family), Name: QueueTable}
 	if q == nil {
 		return k.Remove(table)
 	}

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -167,7 +168,7 @@ func TestClassification(t *testing.T) {
 		l.via("b", "udp", pods[0], servers[1]+":443")
 
 		v6 := steering(map[string]int{pods6[0]: 0}, []nf.Target{target(markB, "::/0")})
-		v6.IPv6 = true
+		v6.Family = inet.IPv6
 		for except, way := range map[string]string{"2001:db8:5::/64": "out", "2001:db8:6::/64": "b"} {
 			v6.Classifiers[0].Except = []netip.Prefix{netip.MustParsePrefix(except)}
 			l.apply(v6)
@@ -182,7 +183,7 @@ func TestClassification(t *testing.T) {
 		v6 := steering(map[string]int{pods6[0]: 0}, []nf.Target{
 			target(markB, "2001:db8:5::/64", udp(443, 443)), target(markC, "2001:db8:5::5/128", tcp(1, 8000)),
 		})
-		v6.IPv6 = true
+		v6.Family = inet.IPv6
 		l.apply(v6)
 		l.via("b", "udp", pods6[0], "["+server6+"]:443")
 		l.via("c", "tcp", pods6[0], "["+server6+"]:443")
@@ -231,7 +232,7 @@ func TestAConnectionKeepsItsWay(t *testing.T) {
 func TestAnExtensionHeaderChangesNoWay(t *testing.T) {
 	l := newLab(t)
 	v6 := steering(map[string]int{pods6[0]: 0}, []nf.Target{target(markB, server6+"/128", udp(443, 443)), target(markC, server6+"/128", tcp(443, 443))})
-	v6.IPv6 = true
+	v6.Family = inet.IPv6
 	l.apply(v6)
 	extended := net.Dialer{Control: func(_, _ string, c syscall.RawConn) (err error) {
 		const padding = "\x00\x00\x01\x04\x00\x00\x00\x00" // RFC 8200, 4.2

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -69,7 +70,7 @@ func TestSNAT(t *testing.T) {
 	})
 	t.Run("IPv6", func(t *testing.T) {
 		m := nf.Match{Out: "out0", Protocol: udps}
-		l.apply(nf.Table{Name: tableName, IPv6: true, Chains: []nf.Chain{{Name: "source", Hook: nf.PostroutingNAT, Rules: []nf.Rule{
+		l.apply(nf.Table{Name: tableName, Family: inet.IPv6, Chains: []nf.Chain{{Name: "source", Hook: nf.PostroutingNAT, Rules: []nf.Rule{
 			{Match: m, Action: nf.SNAT{To: netip.MustParseAddr(vip6), Ports: low}},
 			{Match: nf.Match{Out: "out0"}, Action: nf.SNAT{To: netip.MustParseAddr(vip6)}},
 		}}}})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport/sallyport/e2e/debian"
 	"github.com/sallyport/sallyport/e2e/ethernet"
+	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
 	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	floating "github.com/sallyport/sallyport/vip"
@@ -25,9 +26,9 @@ import (
 var update = flag.Bool("update", false, "rewrite the listings in testdata")
 
 // everything is a table with every kind of set, match and action.
-func everything(v6 bool) nf.Table {
+func everything(family inet.Family) nf.Table {
 	addr := func(last int) netip.Addr {
-		if v6 {
+		if family == inet.IPv6 {
 			return netip.MustParseAddr(fmt.Sprintf("2001:db8::%d", last))
 		}
 		return netip.MustParseAddr(fmt.Sprintf("192.0.2.%d", last))
@@ -39,7 +40,7 @@ func everything(v6 bool) nf.Table {
 	pod := []nf.Source{{Addr: addr(70)}}
 	endpoints := []netip.AddrPort{netip.AddrPortFrom(addr(70), 8443), netip.AddrPortFrom(addr(71), 8443)}
 	return nf.Table{
-		Name: "sally_all", IPv6: v6,
+		Name: "sally_all", Family: family,
 		Sets:       []nf.Set{{Name: "peers", Addrs: []netip.Addr{addr(1)}}, {Name: "inner", Addrs: []netip.Addr{addr(70)}, Inner: true}},
 		SocketSets: []nf.SocketSet{{Name: "taken", Sockets: []nf.Socket{{Addr: addr(70), Protocol: 17, Port: 5060}}}},
 		SenderSets: []nf.SenderSet{{Name: "senders", Senders: []nf.Sender{{Inner: addr(70), Outer: addr(1)}}}},
@@ -78,7 +79,7 @@ func everything(v6 bool) nf.Table {
 				{Action: nf.MuteStates{}},
 				{Match: nf.Match{Protocol: tcps}, Action: nf.ReportEnd{}},
 				{Match: nf.Match{Protocol: tcps, NotOut: "eth0"}, Action: nf.Reset{}},
-				{Match: nf.Match{Protocol: append(nf.ICMP(v6), "sctp")}, Action: nf.Reject{}},
+				{Match: nf.Match{Protocol: append(nf.ICMP(family), "sctp")}, Action: nf.Reject{}},
 			}},
 			{Name: "answer", Hook: nf.PreroutingNAT, Rules: []nf.Rule{{Action: nf.DNAT{By: "called"}}, {Action: nf.KeepDestination{}}}},
 			{Name: "source", Hook: nf.PostroutingNAT, Rules: []nf.Rule{
@@ -101,7 +102,7 @@ func installAll(t *testing.T, s *ethernet.Station) {
 		if err != nil {
 			return err
 		}
-		return errors.Join(a.Apply(t.Context(), everything(false)), a.Apply(t.Context(), everything(true)))
+		return errors.Join(a.Apply(t.Context(), everything(inet.IPv4)), a.Apply(t.Context(), everything(inet.IPv6)))
 	}))
 	h, err := layer2.OpenAt(s.Handle)
 	ethernet.Must(t, err)
@@ -159,10 +160,10 @@ func TestRulesFromASavedListingAreReplaced(t *testing.T) {
 	saved := filepath.Join(t.TempDir(), "nftables.conf")
 	a, err := nft.New(slog.New(slog.DiscardHandler))
 	ethernet.Must(t, err)
-	apply := func() error { return a.Apply(t.Context(), everything(false)) }
+	apply := func() error { return a.Apply(t.Context(), everything(inet.IPv4)) }
 	pending := func() (all []nf.Pending) {
 		ethernet.Must(t, s.NS.Do(func() (err error) {
-			all, err = a.Pending(t.Context(), everything(false), nil)
+			all, err = a.Pending(t.Context(), everything(inet.IPv4), nil)
 			return err
 		}))
 		return all

@@ -6,6 +6,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
@@ -110,6 +111,6 @@ func Forward(neighbour netip.Addr, index int) Statement {
 	return All(Value(Native(uint32(index))).load(firstRegister), Value(Addr(neighbour)).load(addrRegister), custom("fwd", func(r *netlink.Request) {
 		r.Put32(unix.NFTA_FWD_SREG_DEV, firstRegister)
 		r.Put32(sregAddr, addrRegister)
-		r.Put32(nfproto, uint32(IP(neighbour.Is6())))
+		r.Put32(nfproto, uint32(IP(inet.FamilyOf(neighbour))))
 	}))
 }

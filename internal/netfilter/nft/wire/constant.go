@@ -5,6 +5,8 @@ import (
 
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Constant returns a field that has the value a for every packet: it loads the address field f, and computes f & 0 ^ a. Use it
@@ -28,7 +30,7 @@ func AddrNotLocal(a netip.Addr) Statement {
 		return fromExprs(&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: uint32(a.BitLen() / 8)})
 	}
 	return All(
-		IP(a.Is6()).Dst().load(saved), Value(Addr(a)).load(firstRegister), setDst(firstRegister),
+		IP(inet.FamilyOf(a)).Dst().load(saved), Value(Addr(a)).load(firstRegister), setDst(firstRegister),
 		fromExprs(&expr.Fib{Register: result, FlagDADDR: true, ResultADDRTYPE: true}),
 		setDst(saved), compare(expr.CmpOpNeq, Native(unix.RTN_LOCAL)),
 	)

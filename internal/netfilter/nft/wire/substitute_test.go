@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/e2e/netns"
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netlink"
 )
 
@@ -28,7 +29,7 @@ func TestTheSubstituteForFIBMatchesTheSamePackets(t *testing.T) {
 	}
 	defer c.Close()
 	for _, local := range []netip.Addr{netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("2001:db8::1")} {
-		table := Table{IP(local.Is6()), "test"}
+		table := Table{IP(inet.FamilyOf(local)), "test"}
 		var tx Transaction
 		tx.EnsureTable(table)
 		tx.AddChain(table, "out", Filter(unix.NF_INET_LOCAL_OUT, 0))

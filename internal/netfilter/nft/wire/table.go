@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Family is the address family of a table.
@@ -23,9 +25,9 @@ var familyNames = map[Family]string{IPv4: "ip", IPv6: "ip6", Inet: "inet", ARP: 
 
 func (f Family) String() string { return familyNames[f] }
 
-// IP returns the family IPv6 if v6 is true, and otherwise IPv4.
-func IP(v6 bool) Family {
-	if v6 {
+// IP returns the nftables family of an IP address family.
+func IP(family inet.Family) Family {
+	if family == inet.IPv6 {
 		return IPv6
 	}
 	return IPv4
