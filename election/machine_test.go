@@ -71,6 +71,9 @@ func anyMessage(t *rapid.T) Message {
 			Term: rapid.OneOf(rapid.Uint64Max(5), rapid.Just[uint64](1<<64-1), rapid.Just[uint64](MaxTerm)).Draw(t, "term"),
 			Sent: time.Duration(rapid.Int64Range(-1e6, 1e9).Draw(t, "sent")), Wait: time.Duration(rapid.Int64().Draw(t, "wait")), For: rapid.Uint64Range(0, 2).Draw(t, "for"),
 			Successor: rapid.SampledFrom([]string{"", "n1", "n2"}).Draw(t, "heir"),
+			Objector:  rapid.SampledFrom([]string{"", "n1", "n2"}).Draw(t, "objector"), Extension: time.Duration(rapid.Int64().Draw(t, "extension")),
+			Uptime: time.Duration(rapid.Int64().Draw(t, "uptime")), Digest: rapid.Uint64Range(0, 2).Draw(t, "digest"),
+			Reach: Reach(rapid.Uint8Max(uint8(UnknownReach)).Draw(t, "reach")),
 		})
 	}
 	return msg

@@ -13,11 +13,9 @@ const (
 	Announced
 	// Answered means Announced, and that a router has replied to pings from the VIP. Missing replies then indicate a fault.
 	Answered
+	// UnknownReach stands for a value of a later release in a heartbeat. The receiver keeps the Reach that it has.
+	UnknownReach
 )
-
-// reachTexts encode a Reach as a string. A heartbeat carries it in Entry.Successor, which it does not otherwise use, because
-// the previous release reads it only there.
-var reachTexts = [...]string{Unannounced: "-", Announced: "", Answered: "+"}
 
 // SetReach sets the VIP's Reach. Call it on the holder, whose heartbeats overwrite the value on the other members.
 func (m *Machine) SetReach(vip string, reach Reach) {
@@ -27,10 +25,8 @@ func (m *Machine) SetReach(vip string, reach Reach) {
 }
 
 func (c *vipState) learnReach(heartbeat Entry) {
-	for reach, text := range reachTexts {
-		if text == heartbeat.Successor && c.reach != Reach(reach) {
-			// addressesChanged tells the Machine's caller to read the VIP's state again (Ready.AddressesChanged).
-			c.reach, c.m.out.addressesChanged = Reach(reach), true
-		}
+	if heartbeat.Reach != UnknownReach && heartbeat.Reach != c.reach {
+		c.reach = heartbeat.Reach
+		c.m.out.addressesChanged = true // the Machine's caller must read the VIP's state again
 	}
 }

@@ -81,12 +81,17 @@ func (m *Machine) watchRivals(now time.Duration, msg Message, otherVoters bool) 
 			c.onRival(now, msg, e, otherVoters)
 		case e.Kind == Release && c.rival.belongsTo(msg.From, msg.Incarnation) && e.Term >= c.rival.term:
 			c.rival.until = min(c.rival.until, now)
-		// An objection is a Refuse that names its sender as Successor. To rule out a replay, it must answer a heartbeat of this
-		// run of the process (e.For), sent since this member became the holder (e.Sent).
-		case e.Kind == Refuse && e.Successor == msg.From && e.For == m.cfg.Incarnation && c.stage == holding && e.Sent >= c.holderSince:
+		case c.stage == holding && c.isObjection(msg.From, e):
 			c.resign(now, reasonRival)
 		}
 	}
+}
+
+// isObjection reports whether the entry is another holder's objection to this one. To rule out a replay, it must answer a
+// heartbeat of this run of the process, sent since this member became the holder.
+func (c *vipState) isObjection(from string, e Entry) bool {
+	isFresh := e.For == c.m.cfg.Incarnation && e.Sent >= c.holderSince
+	return e.Kind == Refuse && e.Objector == from && isFresh
 }
 
 // onRival processes a second holder's heartbeat. This member may give up the VIP, or object with a Refuse.
@@ -112,7 +117,7 @@ func (c *vipState) onRival(now time.Duration, msg Message, e Entry, otherVoters 
 	// Object if this member has precedence. It goes to the holder with more voters, then to the higher term, then to the lower
 	// ID.
 	case cmp.Or(cmp.Compare(c.m.cfg.Replicas, msg.Replicas), cmp.Compare(c.heldTerm, e.Term), cmp.Compare(msg.From, c.m.cfg.ID)) > 0:
-		c.answer(msg, Entry{Kind: Refuse, Term: c.heldTerm, Sent: e.Sent, Wait: c.leaseUntil - now, Successor: c.m.cfg.ID})
+		c.answer(msg, Entry{Kind: Refuse, Term: c.heldTerm, Sent: e.Sent, Wait: c.leaseUntil - now, Objector: c.m.cfg.ID})
 	}
 }
 

@@ -149,7 +149,7 @@ func TestReplayedMessagesDeposeNoHolder(t *testing.T) {
 		b.pass(10 * time.Millisecond)
 		b.say("n2", 1, Entry{Kind: Ack, Term: term, Sent: b.now, For: 1})
 		b.say("n3", 7, Entry{Kind: Heartbeat, Term: term + 9, Sent: b.now},
-			Entry{Kind: Refuse, Sent: b.now, Wait: 1, For: 2, Successor: "n3"}, Entry{Kind: Refuse, Sent: 1, Wait: 1, For: 1, Successor: "n3"})
+			Entry{Kind: Refuse, Sent: b.now, Wait: 1, For: 2, Objector: "n3"}, Entry{Kind: Refuse, Sent: 1, Wait: 1, For: 1, Objector: "n3"})
 	}
 	if got := b.m.Status()[0]; got.Role != Holder {
 		t.Errorf("after a replay it is %+v", got)

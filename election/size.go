@@ -1,5 +1,7 @@
 package election
 
+import "cmp"
+
 // This file estimates encoded sizes, so that the election's messages can be split to fit into one UDP datagram each.
 
 // datagramRoom is how many bytes a datagram of 1,400 bytes has for names and entries. The rest is for the encryption, the
@@ -38,7 +40,7 @@ func (e Entry) size() int {
 	// key and a value of up to 64 bits.
 	const fixed, number = 10, 10
 	size := fixed + textSize(e.VIP)
-	for _, n := range [...]uint64{e.Term >> 32, uint64(e.Sent), uint64(e.Wait), e.For} {
+	for _, n := range [...]uint64{e.Term >> 32, uint64(e.Sent), e.For, uint64(e.Uptime), e.Digest, uint64(e.Extension), uint64(e.Wait)} {
 		if n != 0 {
 			size += number
 		}
@@ -46,8 +48,11 @@ func (e Entry) size() int {
 	if e.Health != (Health{}) {
 		size += 3 * number // it is sent twice, and may be the only hint
 	}
-	if e.Successor != "" {
-		size += 1 + textSize(e.Successor)
+	if name := cmp.Or(e.Successor, e.Objector); name != "" {
+		size += 1 + textSize(name)
+	}
+	if e.Kind == Heartbeat && e.Reach != Announced {
+		size += 1 + textSize("+") // one character, and none for Announced
 	}
 	return size
 }

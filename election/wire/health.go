@@ -9,7 +9,7 @@ import (
 )
 
 // The sender's health in an Offer or an Accept is sent twice. It has a field among the hints, which has room for new kinds of
-// fault. Release 0.8.0 does not read that, so the lower 32 bits of the faults are also packed into the entry's Wait.
+// fault. Release 0.8.0 does not read that, so the lower 32 bits of the faults are also packed into the entry's Duration.
 
 // hints is the value of the key 12.
 type hints struct {
@@ -27,41 +27,35 @@ type entryHealth struct {
 
 func hasHealth(e election.Entry) bool { return e.Kind == election.Offer || e.Kind == election.Accept }
 
-// withHealth returns the value to encode for the message.
-func withHealth(msg election.Message) any {
-	if !slices.ContainsFunc(msg.Entries, func(e election.Entry) bool { return e.Health != election.Health{} }) {
-		return msg
+func packHealth(h election.Health) time.Duration {
+	packed := time.Duration(uint32(h.Faults)) << 1
+	if h.Recovering {
+		packed |= 1
 	}
-	h := hints{Hints: msg.Hints}
-	msg.Entries = slices.Clone(msg.Entries)
-	for i, e := range msg.Entries {
-		if e.Health == (election.Health{}) {
-			continue
-		}
-		h.Health = append(h.Health, entryHealth{e.Health, i})
-		msg.Entries[i].Wait = time.Duration(uint32(e.Health.Faults)) << 1
-		if e.Health.Recovering {
-			msg.Entries[i].Wait |= 1
-		}
-	}
-	return struct {
-		election.Message
-
-		Hints hints `cbor:"12,keyasint"`
-	}{msg, h}
+	return packed
 }
 
-// readHealth sets the Health of the entries from the hints or, if they lack it, from Wait.
-func readHealth(entries []election.Entry, named []entryHealth) {
+func unpackHealth(packed time.Duration) election.Health {
+	return election.Health{Faults: cluster.Faults(uint32(packed >> 1)), Recovering: packed&1 != 0}
+}
+
+// hintsOf returns the message's hints, with the Health of its entries.
+func hintsOf(msg election.Message) hints {
+	h := hints{Hints: msg.Hints}
+	for i, e := range msg.Entries {
+		if e.Health != (election.Health{}) {
+			h.Health = append(h.Health, entryHealth{e.Health, i})
+		}
+	}
+	return h
+}
+
+// readHealth replaces the packed Health of the entries by that in the hints, if they have it.
+func readHealth(entries []election.Entry, hinted []entryHealth) {
 	for i, e := range entries {
-		if !hasHealth(e) {
-			continue
+		at := slices.IndexFunc(hinted, func(h entryHealth) bool { return h.Index == i })
+		if at >= 0 && hasHealth(e) {
+			entries[i].Health = hinted[at].Health
 		}
-		health := election.Health{Faults: cluster.Faults(uint32(e.Wait >> 1)), Recovering: e.Wait&1 != 0}
-		if at := slices.IndexFunc(named, func(h entryHealth) bool { return h.Index == i }); at >= 0 {
-			health = named[at].Health
-		}
-		entries[i].Health = health
-		entries[i].Wait = 0
 	}
 }

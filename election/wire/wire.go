@@ -34,7 +34,16 @@ func must[T any](mode T, err error) T {
 
 // Encode returns the bytes of a message. Equal messages give equal bytes.
 func Encode(msg election.Message) ([]byte, error) {
-	data, err := encoding.Marshal(withHealth(msg))
+	entries := make([]entry, len(msg.Entries))
+	for i, e := range msg.Entries {
+		entries[i] = packEntry(e)
+	}
+	data, err := encoding.Marshal(struct {
+		election.Message
+
+		Entries []entry `cbor:"7,keyasint,omitempty"`
+		Hints   hints   `cbor:"12,keyasint,omitzero"`
+	}{msg, entries, hintsOf(msg)})
 	if err != nil {
 		return nil, fmt.Errorf("encode election message of %s: %w", msg.From, err)
 	}
@@ -48,7 +57,9 @@ func Decode(data []byte) (election.Message, error) {
 	}
 	var read struct {
 		election.Message
-		// Hints hides the field of the Message, because unknown hints must not fail the decoding.
+
+		Entries []entry `cbor:"7,keyasint"`
+		// Hints is decoded apart, because unknown hints must not fail the decoding.
 		Hints cbor.RawMessage `cbor:"12,keyasint"`
 	}
 	if err := decoding.Unmarshal(data, &read); err != nil {
@@ -60,14 +71,18 @@ func Decode(data []byte) (election.Message, error) {
 		_ = cbor.Unmarshal(read.Hints, &h) // a hint that cannot be read stays zero
 	}
 	msg.Hints = h.Hints
-	if err := check(msg); err != nil {
+	if err := check(msg, read.Entries); err != nil {
 		return election.Message{}, fmt.Errorf("decode election message of %q: %w", msg.From, err)
+	}
+	msg.Entries = slices.Grow(msg.Entries, len(read.Entries))
+	for _, e := range read.Entries {
+		msg.Entries = append(msg.Entries, e.unpack())
 	}
 	readHealth(msg.Entries, h.Health)
 	return msg, nil
 }
 
-func check(msg election.Message) error {
+func check(msg election.Message, entries []entry) error {
 	t := msg.Timing
 	switch {
 	case !isName(msg.From):
@@ -76,7 +91,7 @@ func check(msg election.Message) error {
 		return fmt.Errorf("incarnation is zero")
 	case msg.Replicas < 1 || msg.Replicas > election.MaxReplicas:
 		return fmt.Errorf("replicas is %d", msg.Replicas)
-	case t.Lease < 0 || t.Heartbeat < 0 || t.Margin < 0 || t.Spread < 0 || math.IsNaN(t.Drift) || math.IsInf(t.Drift, 0):
+	case min(t.Lease, t.Heartbeat, t.Margin, t.Spread) < 0 || math.IsNaN(t.Drift) || math.IsInf(t.Drift, 0):
 		return fmt.Errorf("timing is %v", t)
 	case len(msg.Voters) > election.MaxReplicas:
 		return fmt.Errorf("%d voters", len(msg.Voters))
@@ -86,8 +101,8 @@ func check(msg election.Message) error {
 		return fmt.Errorf("%d VIPs in all", msg.TotalVIPs)
 	case max(len(msg.Own), len(msg.Floating)) > election.MaxVIPs:
 		return fmt.Errorf("%d VIPs that are its host's own", len(msg.Own)+len(msg.Floating))
-	case len(msg.Entries) > election.MaxEntries:
-		return fmt.Errorf("%d entries", len(msg.Entries))
+	case len(entries) > election.MaxEntries:
+		return fmt.Errorf("%d entries", len(entries))
 	}
 	for _, id := range msg.Voters {
 		if !isName(id) {
@@ -99,8 +114,8 @@ func check(msg election.Message) error {
 			return fmt.Errorf("VIP has %d bytes", len(vips[i]))
 		}
 	}
-	for i, e := range msg.Entries {
-		if !e.Kind.Known() || !isName(e.VIP) || e.Term > election.MaxTerm || e.Sent < 0 || e.Wait < 0 || len(e.Successor) > election.MaxName {
+	for i, e := range entries {
+		if !e.isValid() {
 			return fmt.Errorf("entry %d is %+v", i, e)
 		}
 	}

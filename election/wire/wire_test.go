@@ -96,7 +96,7 @@ func TestDecodeRefuses(t *testing.T) {
 	change := func(f func(*election.Message)) []byte {
 		msg := message()
 		f(&msg)
-		data, err := cbor.Marshal(msg)
+		data, err := Encode(msg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,9 +125,11 @@ func TestDecodeRefuses(t *testing.T) {
 		"nameless voter": {change(func(m *election.Message) { m.Voters[0] = "" }), "voter's name"},
 		"many entries":   {change(func(m *election.Message) { m.Entries = make([]election.Entry, 25) }), "25 entries"},
 		"unknown kind":   {change(func(m *election.Message) { m.Entries[1].Kind = 11 }), "entry 1"},
-		"long heir":      {change(func(m *election.Message) { m.Entries[0].Successor = strings.Repeat("n", 256) }), "entry 0"},
-		"far term":       {change(func(m *election.Message) { m.Entries[0].Term = election.MaxTerm + 1 }), "entry 0"},
-		"negative wait":  {change(func(m *election.Message) { m.Entries[1].Wait = -1 }), "entry 1"},
+		"long heir": {change(func(m *election.Message) {
+			m.Entries[0].Kind, m.Entries[0].Successor = election.Release, strings.Repeat("n", 256)
+		}), "entry 0"},
+		"far term":      {change(func(m *election.Message) { m.Entries[0].Term = election.MaxTerm + 1 }), "entry 0"},
+		"negative wait": {change(func(m *election.Message) { m.Entries[1].Wait = -1 }), "entry 1"},
 	} {
 		if _, err := Decode(tt.data); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: got error %v, want one with %q", name, err, tt.want)
