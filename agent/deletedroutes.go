@@ -29,18 +29,17 @@ type deletedRoutes struct {
 // restore reads the deleted routes that the previous agent has saved. view is that agent's last view. The first call of follow
 // compares it with the present one, and so finds the routes that were deleted while no agent ran.
 func (v *deletedRoutes) restore(view cluster.Snapshot) {
-	saved, err := savedview.Restore(v.file)
+	saved, err := savedview.RestoreDeleted(v.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		v.log.Warn("cannot read the routes that were deleted before the restart", "error", err)
 	}
-	// The file has the format of a cluster.Snapshot. In it, a route's Created is when the route was deleted.
 	for i, r := range saved.Routes {
-		if now := time.Now(); r.Created.After(now) { // the clock was set back
-			saved.Routes[i].Created = now
+		if now := time.Now(); r.DeletedAt.After(now) { // the clock was set back
+			saved.Routes[i].DeletedAt = now
 		}
 	}
 	v.before = view
-	v.DeletedRoutes = cluster.DeletedRoutes(saved)
+	v.DeletedRoutes = saved
 	v.saved = v.DeletedRoutes
 }
 
@@ -62,7 +61,7 @@ func (v *deletedRoutes) follow(view cluster.Snapshot, plan cluster.Plan) cluster
 }
 
 func (v *deletedRoutes) save() {
-	if err := savedview.Save(v.file, cluster.Snapshot(v.DeletedRoutes)); err != nil {
+	if err := savedview.SaveDeleted(v.file, v.DeletedRoutes); err != nil {
 		v.log.Error("cannot save the deleted routes: a restart would stop blocking their destinations", "error", err)
 		return
 	}

@@ -144,7 +144,7 @@ func TestAVanishedRouteBlocksItsPodsForAWhile(t *testing.T) {
 			t.Errorf("%s: the connection is %s, want %s", c.name, got, c.want)
 		}
 		s.view.Pods = nil
-		if s.apply(DeletedRouteBlocksFor); !Snapshot(s.vanished).Empty() {
+		if s.apply(DeletedRouteBlocksFor); len(s.vanished.Routes)+len(s.vanished.Pods)+len(s.vanished.Namespaces) > 0 {
 			t.Errorf("%s: %+v is left after the pods have gone", c.name, s.vanished)
 		}
 	}
