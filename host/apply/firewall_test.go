@@ -95,7 +95,7 @@ func TestAStrictReversePathFilterIsAProblemForIPv6(t *testing.T) {
 	} {
 		hosttest.Sh(t, "nft 'flush ruleset; table inet firewalld { chain filter_PREROUTING { type filter hook prerouting priority 10; meta nfproto ipv6 fib "+c.lookup+" oif missing drop; }; }'")
 		w := newFirewall(hostfirewall.Accepts{}, nil, slog.New(slog.DiscardHandler))
-		w.needsAccepts[c.family] = true
+		w.needs[c.family] = needs{accepts: true}
 		got := w.problems()
 		if (len(got) > 0) != c.reported {
 			t.Errorf("fib %s, %s: the problems are %v", c.lookup, c.family, got)
