@@ -158,10 +158,10 @@ func mergeVIPs(gateways []Member) []VIP {
 			continue
 		}
 		for _, v := range m.Status.VIPs {
-			record := VIP{VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas, Routes: v.Routes, Free: v.Free, Note: v.WhyIneligible}
-			record.Nodes = v.Nodes
-			record.Block = v.Block
-			record.BlockUsed = v.BlockUsed
+			record := VIP{
+				VIP: v.Addr, Holder: v.Holder, Since: v.Since, Term: v.Term, Voters: v.Voters, Replicas: v.Replicas,
+				Routes: v.Routes, Free: v.Free, Note: v.WhyIneligible, Nodes: v.Nodes, Block: v.Block, BlockUsed: v.BlockUsed,
+			}
 			if v.ExcludedByNode { // the VIP's option node= excludes this gateway's node, which is no fault
 				record.Note = ""
 			}
@@ -169,12 +169,7 @@ func mergeVIPs(gateways []Member) []VIP {
 				record.Node, record.Note = m.Node, ""
 				holders[v.Addr] = append(holders[v.Addr], v.Holder)
 			}
-			bestSoFar, have := best[v.Addr]
-			// The holder's record, the only one with a Node, is never replaced. Otherwise record replaces bestSoFar if:
-			//   - record is the holder's, or has more voters.
-			//   - Both have as many voters, bestSoFar has no Note, and the VIP has node= or prefer=. bestSoFar may then be from a
-			//     gateway that node= excludes, while record may say why an allowed gateway is ineligible.
-			if !have || bestSoFar.Node == "" && (v.Held || len(record.Voters) > len(bestSoFar.Voters) || len(record.Voters) == len(bestSoFar.Voters) && bestSoFar.Note == "" && v.Nodes != nil) {
+			if bestSoFar, have := best[v.Addr]; !have || saysMore(record, v.Held, bestSoFar) {
 				best[v.Addr] = record
 			}
 		}
@@ -193,6 +188,21 @@ func mergeVIPs(gateways []Member) []VIP {
 		}
 	}
 	return all
+}
+
+// saysMore reports whether one gateway's record of a VIP should replace another's.
+func saysMore(record VIP, isHolders bool, other VIP) bool {
+	switch {
+	case other.Node != "": // only the holder's record has a Node
+		return false
+	case isHolders:
+		return true
+	case len(record.Voters) != len(other.Voters):
+		return len(record.Voters) > len(other.Voters)
+	}
+	// With node= or prefer=, a record without a Note may be from a gateway that node= excludes. The new one may say why an allowed
+	// gateway is ineligible.
+	return record.Nodes != nil && other.Note == ""
 }
 
 // mergeDNSEntries returns the DNS cache entries of all VIPs. For each VIP it uses the holder's if it has any, and otherwise
