@@ -81,7 +81,7 @@ func drawView(t *rapid.T) cluster.Snapshot {
 	for i := range rapid.IntRange(0, 3).Draw(t, "routes") {
 		r := cluster.Route{
 			Name: fmt.Sprint("r", i), VIPs: rapid.SampledFrom([][]netip.Addr{drawnVIPs[:1], drawnVIPs[:2], drawnVIPs}).Draw(t, "VIPs"),
-			Destinations: drawDestinations(t), FailOpen: oneIn(t, 4, "fails open"), Exclusive: oneIn(t, 4, "exclusive"),
+			Destinations: drawDestinations(t), RouteOptions: cluster.RouteOptions{FailOpen: oneIn(t, 4, "fails open"), Exclusive: oneIn(t, 4, "exclusive")},
 		}
 		if oneIn(t, 3, "hostname") {
 			r.Destinations = append(r.Destinations, cluster.Destination{Host: "api.example"})

@@ -61,7 +61,7 @@ func TestARouteToEverythingImpliesTheOtherFamily(t *testing.T) {
 
 func TestAnExclusiveRouteKeepsNobodyOutOfImpliedDestinations(t *testing.T) {
 	plan, _ := Build(Snapshot{Routes: []Route{{
-		Name: "a", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Exclusive: true, Destinations: []Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}},
+		Name: "a", VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, RouteOptions: RouteOptions{Exclusive: true}, Destinations: []Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}},
 	}}}, nil)
 	if held, kept := plan.Of(inet.IPv6).Routes[0].Destinations, exclusiveDestinations(plan.Of(inet.IPv6)).DefaultTargets; len(held) == 0 || len(kept) > 0 {
 		t.Errorf("unknown pods are held for %v, and other pods are kept out of %v", held, kept)

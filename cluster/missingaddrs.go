@@ -39,7 +39,8 @@ func (m MissingAddrs) WithBlockingRoutes(plan Plan, view Snapshot) Plan {
 			rejecting[i] = len(plan.Routes)
 			// With BlocksOnly and Rejects, the node rejects the connections to these destinations that no other route matches.
 			plan.Routes = append(plan.Routes, PlannedRoute{
-				Name: r.Name + "/evicted", Destinations: evicted[r.Name], FailOpen: r.FailOpen, Exclusive: r.Exclusive, BlocksOnly: true, Rejects: true,
+				Name: r.Name + "/evicted", Destinations: evicted[r.Name], BlocksOnly: true, Rejects: true,
+				RouteOptions: RouteOptions{FailOpen: r.FailOpen, Exclusive: r.Exclusive},
 			})
 		}
 	}

@@ -66,8 +66,8 @@ func TestNewHold(t *testing.T) {
 func TestHeldAndExclusive(t *testing.T) {
 	plan := Plan{Routes: []PlannedRoute{
 		{Name: "usual", Destinations: []Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24"), Except: []netip.Prefix{netip.MustParsePrefix("203.0.113.9/32")}, Ports: []Port{{TCP, 443, 444}}}}},
-		{Name: "open", FailOpen: true, Destinations: []Destination{{CIDR: netip.MustParsePrefix("198.51.100.0/24")}}},
-		{Name: "only", Exclusive: true, Destinations: []Destination{{CIDR: netip.MustParsePrefix("192.88.99.0/24")}}},
+		{Name: "open", RouteOptions: RouteOptions{FailOpen: true}, Destinations: []Destination{{CIDR: netip.MustParsePrefix("198.51.100.0/24")}}},
+		{Name: "only", RouteOptions: RouteOptions{Exclusive: true}, Destinations: []Destination{{CIDR: netip.MustParsePrefix("192.88.99.0/24")}}},
 	}}
 	holds := NodeView{Plan: plan, PodRanges: UnknownPodRanges{Ranges: ranges("10.244.1.0/24")}}.Holds()
 	if got, want := fmt.Sprint(holds[0].To.DefaultTargets), "[203.0.113.0/24 except 203.0.113.9/32 6/443-444: 0x1 192.88.99.0/24: 0x1]"; got != want {

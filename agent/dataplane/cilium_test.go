@@ -29,7 +29,7 @@ func TestProgramsThatNoAgentUpdatesAreReported(t *testing.T) {
 
 // An exclusive route concerns every node, also one without any of its pods.
 func TestAnExclusiveRouteHasTheProblemOfAnyNode(t *testing.T) {
-	d := &Plane{hasCilium: true, blocking: true, routes: []cluster.PlannedRoute{{Name: "shared"}, {Name: "ledger", Exclusive: true}}}
+	d := &Plane{hasCilium: true, blocking: true, routes: []cluster.PlannedRoute{{Name: "shared"}, {Name: "ledger", RouteOptions: cluster.RouteOptions{Exclusive: true}}}}
 	if problems := d.RouteProblems(); len(problems) != 1 || problems[0].Object.Name != "ledger" || !strings.Contains(problems[0].Message, "exclusive") {
 		t.Errorf("the problems are %v", problems)
 	}

@@ -99,7 +99,7 @@ func drawRoutes(t *rapid.T) (routes []cluster.Route) {
 	cidrs := []string{"0.0.0.0/0", "203.0.113.0/24", "203.0.113.8/29", "203.0.113.9/32", "198.51.100.0/24", "2001:db8:1::/48"}
 	for _, name := range []string{"pay", "kyc", "all"} {
 		r := cluster.Route{
-			Name: name, Exclusive: rapid.IntRange(0, 3).Draw(t, "exclusive") == 0,
+			Name: name, RouteOptions: cluster.RouteOptions{Exclusive: rapid.IntRange(0, 3).Draw(t, "exclusive") == 0},
 			VIPs:        rapid.SampledFrom([][]netip.Addr{{vipA}, {vipB}, {vipA, vipB}, {vipA, vip6}}).Draw(t, "vips"),
 			PodSelector: rapid.SampledFrom([]*cluster.Selector{nil, {}, withApp("web")}).Draw(t, "selector"),
 		}

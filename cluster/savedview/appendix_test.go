@@ -13,7 +13,7 @@ import (
 func TestLimitsAreSavedWhereReleasesDoNotLook(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "view")
 	body := func(limits cluster.Limits) []byte {
-		if err := Save(file, cluster.Snapshot{Routes: []cluster.Route{{Name: "batch", Limits: limits}}}); err != nil {
+		if err := Save(file, cluster.Snapshot{Routes: []cluster.Route{{Name: "batch", RouteOptions: cluster.RouteOptions{Limits: limits}}}}); err != nil {
 			t.Fatal(err)
 		}
 		if s, err := Restore(file); err != nil || s.Routes[0].Limits != limits {

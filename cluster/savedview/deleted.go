@@ -10,7 +10,7 @@ func SaveDeleted(file string, deleted cluster.DeletedRoutes) error {
 	routes := each(deleted.Routes, func(r cluster.DeletedRoute) cluster.Route {
 		return cluster.Route{
 			Name: r.Name, NamespaceSelector: r.NamespaceSelector, PodSelector: r.PodSelector, Destinations: r.Destinations,
-			Created: r.DeletedAt, FailOpen: r.OnlyTerminating,
+			Created: r.DeletedAt, RouteOptions: cluster.RouteOptions{FailOpen: r.OnlyTerminating},
 		}
 	})
 	return Save(file, cluster.Snapshot{Routes: routes, Pods: deleted.Pods, Namespaces: deleted.Namespaces})

@@ -3,6 +3,8 @@ package savedview
 import (
 	"net/netip"
 	"time"
+
+	"github.com/sallyport/sallyport/cluster"
 )
 
 // These types are the format of a cluster.Snapshot on disk, which is the first JSON value of the file. They are copies, so that
@@ -25,15 +27,21 @@ type route struct {
 	NamespaceSelector selector      `json:"NamespaceSelector"`
 	PodSelector       *selector     `json:"PodSelector"`
 	Destinations      []destination `json:"Destinations"`
-	FailOpen          bool          `json:"FailOpen"`
-	Exclusive         bool          `json:"Exclusive"`
-	Audit             bool          `json:"Audit,omitempty"`
-	Callbacks         []callback    `json:"Callbacks,omitempty"`
+	routeOptions
+	Callbacks []callback `json:"Callbacks,omitempty"`
 
 	// VIP and Second are the route's first and second VIP in files of earlier releases. Those files use the field VIPs only for a
 	// route with several VIPs of one address family. This release reads the two fields, and never writes them.
 	VIP    netip.Addr `json:"VIP,omitzero"`
 	Second netip.Addr `json:"Second,omitzero"`
+}
+
+// routeOptions converts to and from cluster.RouteOptions, so the compiler asks for each new option to be saved.
+type routeOptions struct {
+	FailOpen  bool           `json:"FailOpen"`
+	Exclusive bool           `json:"Exclusive"`
+	Audit     bool           `json:"Audit,omitempty"`
+	Limits    cluster.Limits `json:"-"` // saved in the appendix
 }
 
 type selector struct {

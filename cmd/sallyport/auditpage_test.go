@@ -31,7 +31,7 @@ func exampleLog(t *testing.T) (path string) {
 		return moment
 	}
 	d := audit.NewDirectory(cluster.Plan{
-		Routes: []cluster.PlannedRoute{{Name: "payments", ID: 7, VIPs: []netip.Addr{vip}, Audit: true}},
+		Routes: []cluster.PlannedRoute{{Name: "payments", ID: 7, VIPs: []netip.Addr{vip}, RouteOptions: cluster.RouteOptions{Audit: true}}},
 		Pods: []cluster.PlannedPod{
 			{Addr: web, Namespace: "shop", Name: "web-0", UID: "6f1c0f0e-58a2-4a08-9a50-1e0b4c9d7f21", Node: "n1"},
 			{Addr: cart, Namespace: "shop", Name: "cart-0", UID: "a2b7c4d1-90ee-4f6b-8c11-5d3f7e6a0b92", Node: "n2"},

@@ -35,7 +35,12 @@ func describe(v reflect.Value) string {
 		return "[" + strings.Join(parts, " ") + "]"
 	case v.Kind() == reflect.Struct && !(prints && isStandard(v.Type())):
 		for field, value := range v.Fields() {
-			if field.IsExported() && !value.IsZero() {
+			switch {
+			case !field.IsExported() || value.IsZero():
+			case field.Anonymous && value.Kind() == reflect.Struct: // grouping fields in an embedded struct changes no list
+				inner := describe(value)
+				parts = append(parts, inner[1:len(inner)-1])
+			default:
 				parts = append(parts, field.Name+":"+describe(value))
 			}
 		}

@@ -26,7 +26,7 @@ func planOf(pod string, routes ...cluster.PlannedRoute) cluster.Plan {
 	return plan
 }
 
-var audited = cluster.PlannedRoute{Name: "payments", ID: 7, VIPs: []netip.Addr{theVIP}, Audit: true}
+var audited = cluster.PlannedRoute{Name: "payments", ID: 7, VIPs: []netip.Addr{theVIP}, RouteOptions: cluster.RouteOptions{Audit: true}}
 
 func sight(kind Kind, port uint16, change ...func(*Observation)) Observation {
 	s := Observation{Key: KeyOf(podAddr, partner, port, 443, 6), Kind: kind, ID: 1, VIP: theVIP, Port: port, Route: 7, Replied: true}
@@ -394,7 +394,7 @@ func TestNoConnectionIsWrittenTwiceOrNever(t *testing.T) {
 }
 
 func TestARecordNamesItsRouteAlthoughTheIDHasChanged(t *testing.T) {
-	other := cluster.PlannedRoute{Name: "other", ID: 8, Audit: true}
+	other := cluster.PlannedRoute{Name: "other", ID: 8, RouteOptions: cluster.RouteOptions{Audit: true}}
 	ofOther := func(s *Observation) { s.Route = other.ID }
 	d := NewDirectory(planOf("web", audited, other), nil)
 	b := Tracker{Gateway: "gw1"}

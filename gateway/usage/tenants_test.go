@@ -99,7 +99,7 @@ func TestManyClosedConnectionsAreRecountedWithoutGrowth(t *testing.T) {
 }
 
 func TestARouteIsReportedWhileItDrops(t *testing.T) {
-	routes := []cluster.PlannedRoute{{ID: 1, Limits: cluster.Limits{Megabits: 8}}, {ID: 2, Limits: cluster.Limits{Megabits: 8}}}
+	routes := []cluster.PlannedRoute{{ID: 1, RouteOptions: cluster.RouteOptions{Limits: cluster.Limits{Megabits: 8}}}, {ID: 2, RouteOptions: cluster.RouteOptions{Limits: cluster.Limits{Megabits: 8}}}}
 	var e bandwidthDrops
 	for _, step := range []struct {
 		name                               string

@@ -28,7 +28,7 @@ func BenchmarkAudit(b *testing.B) {
 func benchmarkAudit(b *testing.B, starts bool) {
 	const pods, open, batch = 5000, 10000, 200
 	vip, partner := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("203.0.113.5")
-	plan := cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", ID: 7, VIPs: []netip.Addr{vip}, Audit: true}}}
+	plan := cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", ID: 7, VIPs: []netip.Addr{vip}, RouteOptions: cluster.RouteOptions{Audit: true}}}}
 	for n := range pods {
 		plan.Pods = append(plan.Pods, cluster.PlannedPod{
 			Addr: netip.AddrFrom4([4]byte{10, 244, byte(n >> 8), byte(n)}), Namespace: "shop", Name: "web-6d4b75cb6d-x7k2p",

@@ -21,7 +21,7 @@ func TestACallbackIsThePodsThatAnswers(t *testing.T) {
 	anchor := netip.MustParseAddr("10.0.255.7")
 	cfg := Config{Config: journal.Config{Path: t.TempDir() + "/c.jsonl", Gateway: "n1"}, Queue: 9, Anchors: conntrack.Anchors{anchor: vip}}
 	a := New(cfg, 51, func() *conntrack.Listener { return nil }, slog.New(slog.DiscardHandler))
-	a.Learn(cluster.Plan{Routes: []cluster.PlannedRoute{{ID: 7, Audit: true}}})
+	a.Learn(cluster.Plan{Routes: []cluster.PlannedRoute{{ID: 7, RouteOptions: cluster.RouteOptions{Audit: true}}}})
 	out := conntrack.Entry{Mark: 7 << 16, Original: to(pod, partner, 40000, 443), Reply: to(partner, vip, 443, 40001)}
 	in := conntrack.Entry{Mark: 7 << 16, Original: to(partner, anchor, caller, service), Reply: to(pod, partner, target, seen)}
 	for _, e := range []*conntrack.Entry{&out, &in} {

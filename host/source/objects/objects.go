@@ -28,9 +28,11 @@ func Route(r *v1alpha1.EgressRoute) (cluster.Route, field.ErrorList) {
 	route := cluster.Route{
 		Name: r.Name, Generation: r.Generation, Created: r.CreationTimestamp.Time.UTC(),
 		NamespaceSelector: selector(r.Spec.NamespaceSelector),
-		FailOpen:          r.Spec.FailClosed != nil && !*r.Spec.FailClosed,
-		Exclusive:         r.Spec.Exclusive,
-		Audit:             r.Spec.Audit,
+		RouteOptions: cluster.RouteOptions{
+			FailOpen:  r.Spec.FailClosed != nil && !*r.Spec.FailClosed,
+			Exclusive: r.Spec.Exclusive,
+			Audit:     r.Spec.Audit,
+		},
 	}
 	route.VIPs = vips(r.Spec)
 	if l := r.Spec.Limits; l != nil {
