@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/agent/dataplane"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // The pause between two scans of conntrack starts at minScanPause, and doubles up to maxScanPause.
@@ -22,8 +23,8 @@ const minScanPause, maxScanPause = 5 * time.Second, time.Minute
 // The sign is that no DNS response has ever reached the agent's NFQUEUE, although a pod with FQDN destinations has opened an
 // "unsteered" external connection: one that no route has matched, and that does not go to a gateway.
 type dnsBypass struct {
-	firstPod chan struct{} // receives when the node gets its first pod with FQDN destinations
-	markOf   ctmark.Reader // returns the agent's bits of a ct mark; 0: unsteered
+	firstPod reconcile.Signal // receives when the node gets its first pod with FQDN destinations
+	markOf   ctmark.Reader    // returns the agent's bits of a ct mark; 0: unsteered
 
 	mu         sync.Mutex
 	isInternal func() func(netip.Addr) bool // returns the test for the cluster's own addresses
@@ -49,10 +50,7 @@ func (b *dnsBypass) setPods(view cluster.Snapshot, pods []netip.Addr) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.pods) == 0 && len(pods) > 0 {
-		select {
-		case b.firstPod <- struct{}{}:
-		default:
-		}
+		b.firstPod.Kick()
 	}
 	b.isInternal = sync.OnceValue(view.IsInternalFunc)
 	b.pods = pods

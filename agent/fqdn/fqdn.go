@@ -77,7 +77,7 @@ type Service struct {
 func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, Store: store.New(cfg.Store), firstHostname: make(chan struct{}), clients: map[netip.Addr]*holderapi.Client{}, queueTableMayExist: map[inet.Family]bool{}}
 	s.bypass.markOf = cfg.MarkOf
-	s.bypass.firstPod = make(chan struct{}, 1)
+	s.bypass.firstPod = reconcile.NewSignal()
 	s.inspector = inspector.New(s, s.Changed)
 	s.restoreAliases()
 	s.listener = &nfqueue.Listener{Queue: steer.Responses{Tunnel: cfg.Tunnel}.Queue(cfg.Port), Inspect: s.inspector.Inspect}

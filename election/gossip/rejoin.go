@@ -180,10 +180,7 @@ const peersHost = "(peers)"
 // itself. SetPeers may be called before Run.
 func (g *Gossip) SetPeers(addrs []netip.Addr) {
 	g.noteResolved(peersHost, g.cfg.Bind.Port(), addrs, nil)
-	select {
-	case g.rejoinNow <- struct{}{}:
-	default:
-	}
+	g.rejoinNow.Kick()
 }
 
 // logProblems logs the problems that have begun or ended. logged has those that it has logged as begun, and logProblems updates

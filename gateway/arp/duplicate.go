@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -48,7 +49,7 @@ type duplicateDetector struct {
 // probeState is the probing state of one VIP, from when this gateway becomes its holder until it releases the VIP.
 type probeState struct {
 	probeResult
-	recheck   chan struct{}
+	recheck   reconcile.Signal
 	stopWatch context.CancelFunc
 }
 
@@ -63,14 +64,6 @@ type probeResult struct {
 	err             error  // why the last probe could not be made
 }
 
-// kick makes watch check the VIP again.
-func (t *probeState) kick() {
-	select {
-	case t.recheck <- struct{}{}:
-	default:
-	}
-}
-
 // claim starts to watch a held VIP if it is new, and reports whether its address may be added and announced now.
 func (s *duplicateDetector) claim(v vip.VIP) bool {
 	s.mu.Lock()
@@ -78,7 +71,7 @@ func (s *duplicateDetector) claim(v vip.VIP) bool {
 	t := s.held[v.Addr]
 	if t == nil {
 		ctx, stopWatch := context.WithCancel(context.Background())
-		t = &probeState{recheck: make(chan struct{}, 1), stopWatch: stopWatch}
+		t = &probeState{recheck: reconcile.NewSignal(), stopWatch: stopWatch}
 		// A VIP that a route uses, and that was announced before, need not wait for a probe.
 		t.announce = slices.Contains(s.routeVIPs, v.Addr) && s.env.Election.State(v.Addr).Reach != election.Unannounced
 		s.held[v.Addr] = t
@@ -104,7 +97,7 @@ func (s *duplicateDetector) setRouteVIPs(routeVIPs []netip.Addr) {
 	defer s.mu.Unlock()
 	for addr, t := range s.held {
 		if slices.Contains(routeVIPs, addr) != slices.Contains(s.routeVIPs, addr) {
-			t.kick()
+			t.recheck.Kick()
 		}
 	}
 	s.routeVIPs = routeVIPs
@@ -125,7 +118,7 @@ func (s *duplicateDetector) claimedByOther(v vip.VIP) (spare, withheld bool) {
 		return true, true
 	}
 	// The VIP is announced, but has no route. Check it again, and defend it only for the sake of its connections.
-	t.kick()
+	t.recheck.Kick()
 	return !t.hasConnections, false
 }
 

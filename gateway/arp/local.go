@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/boottime"
 	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/announce"
 	"github.com/sallyport/sallyport/vip/layer2"
@@ -36,13 +37,10 @@ func NewLocalAnnouncer(env holder.Env, r announce.Relay) *LocalAnnouncer {
 		seen: map[string]layer2.Conflict{}, counts: map[netip.Addr]uint64{}, defences: map[netip.Addr]*vip.Defence{},
 	}
 	for _, v := range env.VIPs {
-		moved := make(chan struct{}, 1)
+		moved := reconcile.NewSignal()
 		// OnMove calls back when a VIP's interface on this host changes. The conflict listener must then be reopened there.
 		env.OnMove(func() {
-			select {
-			case moved <- struct{}{}:
-			default:
-			}
+			moved.Kick()
 		})
 		s.listeners = append(s.listeners, task.Task{Name: "conflicts", Priority: priority.Urgent, Run: task.Infallible(func(ctx context.Context) {
 			s.conflicts.listen(ctx, func() vip.VIP { return env.Current(v) }, moved)

@@ -75,7 +75,7 @@ func Announce[A Announcer](o *Owner, handles func(vip.VIP) bool, build func(Env)
 	vips := slices.DeleteFunc(slices.Clone(o.cfg.VIPs), func(v vip.VIP) bool { return o.cfg.VoteOnly || !handles(v) })
 	a, err := build(Env{
 		VIPs: vips, Current: o.watch.current, OnMove: o.OnInterfaceChange,
-		Host: o.cfg.Host, Fence: o.cfg.Fence, Election: o, Lease: o.lease, Changed: o.watch.changed, Log: o.log,
+		Host: o.cfg.Host, Fence: o.cfg.Fence, Election: o, Lease: o.lease, Changed: o.watch.kick.Kick, Log: o.log,
 		Reclaim: func(vip netip.Addr) { o.leaseApplier.reannounce(vip.String()) },
 	})
 	if err != nil {

@@ -249,7 +249,7 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			o.electionLoop.follow(ctx, func() {
 				// A VIP that a Node lists counts as that Node's own address, unless the VIP has been held there. A new holder can
 				// therefore change whether this gateway is eligible.
-				o.watch.changed()
+				o.watch.kick.Kick()
 				o.updateExclusions(nil)
 				o.cfg.OnHolderChange()
 			})
@@ -319,7 +319,7 @@ func (o *Owner) Learn(nodes []cluster.Node, routeVIPs []netip.Addr) {
 	}
 	o.listings.learn(nodes, vip.Addrs(o.cfg.VIPs), routeVIPs)
 	o.watch.occupied.update()
-	o.watch.changed()
+	o.watch.kick.Kick()
 }
 
 // OnInterfaceChange registers tell, which is called when a VIP's interface has appeared, disappeared or changed. tell must not

@@ -167,7 +167,7 @@ func (w *watch) setFaults(faults map[netip.Addr]cluster.Faults) (changed bool) {
 		changed = true
 	}
 	if w.faults = faults; changed {
-		w.changed()
+		w.kick.Kick()
 	}
 	return changed
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/internal/priority"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -43,7 +44,7 @@ type leaseApplier struct {
 
 	mu     priority.Mutex
 	states map[string]*vipState // by VIP
-	wake   chan struct{}
+	wake   reconcile.Signal
 	jobs   sync.WaitGroup
 
 	// fenceMu is held while the fence is opened or closed, so that a release in progress cannot close what a new lease
@@ -52,7 +53,7 @@ type leaseApplier struct {
 }
 
 func newLeaseApplier(f fenceOpener, c claimer, now func() time.Duration, log *slog.Logger) *leaseApplier {
-	return &leaseApplier{fence: f, claimer: c, now: now, log: log, states: map[string]*vipState{}, wake: make(chan struct{}, 1)}
+	return &leaseApplier{fence: f, claimer: c, now: now, log: log, states: map[string]*vipState{}, wake: reconcile.NewSignal()}
 }
 
 // lease sets until when the VIP may be held. 0 ends the lease: when that call returns, the fence is closed and the other
@@ -164,7 +165,7 @@ func (k *leaseApplier) noteProgress() {
 
 // claim adds and announces the VIP, and gives it up if that keeps failing.
 func (k *leaseApplier) claim(p *vipState) {
-	defer k.kick()
+	defer k.wake.Kick()
 	err := k.claimer.Claim(p.vip)
 	k.mu.Lock()
 	newError, recovered, pause := p.noteClaim(k.now(), err)
@@ -186,7 +187,7 @@ func (k *leaseApplier) claim(p *vipState) {
 // release closes the fence and removes the address of a VIP whose lease has ended, unless a new lease has come in the meantime.
 // If alreadyWithdrawn is set, withdraw has removed the address before.
 func (k *leaseApplier) release(p *vipState, alreadyWithdrawn bool) {
-	defer k.kick()
+	defer k.wake.Kick()
 	k.fenceMu.Lock()
 	k.mu.Lock()
 	leased := p.leaseEnd > k.now()
@@ -221,7 +222,7 @@ func (k *leaseApplier) withdraw(v vip.VIP) error {
 	p.beginAddrChange(k.now())
 	p.withdrawn = true
 	k.mu.Unlock()
-	defer k.kick()
+	defer k.wake.Kick()
 	err := k.claimer.Release(v)
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -236,7 +237,7 @@ func (k *leaseApplier) restore(v vip.VIP) {
 		p.mustReclaim = true
 	}
 	k.mu.Unlock()
-	k.kick()
+	k.wake.Kick()
 }
 
 // kickUnlessSettled wakes the loop, except after a routine renewal, which needs no further work.
@@ -244,14 +245,7 @@ func (k *leaseApplier) kickUnlessSettled(p *vipState, now time.Duration) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !p.settled(now) {
-		k.kick()
-	}
-}
-
-func (k *leaseApplier) kick() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
+		k.wake.Kick()
 	}
 }
 

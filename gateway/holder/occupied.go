@@ -218,7 +218,7 @@ func (w *watch) readAdded() error {
 	defer w.mu.Unlock()
 	if !slices.Equal(w.foreignAddrs, added) {
 		w.foreignAddrs = added
-		w.changed()
+		w.kick.Kick()
 	}
 	return nil
 }

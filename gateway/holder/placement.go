@@ -41,7 +41,7 @@ func (w *watch) followHost(ctx context.Context) {
 			retry = time.After(time.Second)
 		}
 		if w.readLinks(ctx) || linksChanged || moved {
-			w.changed()
+			w.kick.Kick()
 			// w.onInterfaceChange has the callbacks of Owner.OnInterfaceChange.
 			for _, tell := range w.onInterfaceChange {
 				tell()
@@ -81,7 +81,7 @@ func (w *watch) readLinks(ctx context.Context) (changed bool) {
 		w.mu.Lock()
 		w.links[name] = now
 		w.mu.Unlock()
-		w.changed()
+		w.kick.Kick()
 		changed = true
 	}
 	return changed

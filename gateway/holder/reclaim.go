@@ -26,7 +26,7 @@ func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
 			continue
 		}
 		p.mustReclaim = true
-		k.kick()
+		k.wake.Kick()
 		if p.busy || !p.shouldWarn(k.now()) { // a running claim may be just about to add the address
 			continue
 		}
@@ -40,6 +40,6 @@ func (k *leaseApplier) reannounce(name string) {
 	defer k.mu.Unlock()
 	if p := k.states[name]; p != nil && p.claimed && !p.withdrawn {
 		p.mustReclaim = true
-		k.kick()
+		k.wake.Kick()
 	}
 }

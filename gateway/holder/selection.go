@@ -94,7 +94,7 @@ func (o *Owner) updateExclusions(nodes []cluster.Node) {
 		o.log.Info("node= has changed whether this gateway may hold the VIP", "vip", v.Addr, "excluded", o.watch.exclusions.excludes(v))
 	}
 	if len(changed) > 0 {
-		o.watch.changed()
+		o.watch.kick.Kick()
 		o.electionLoop.notifyChanged() // for replication
 		for _, tell := range o.watch.onInterfaceChange {
 			tell()

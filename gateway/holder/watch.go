@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/status"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 	"github.com/sallyport/sallyport/vip/layer2"
 )
@@ -40,7 +41,7 @@ type watch struct {
 	// unannounceable returns why a VIP cannot be announced here now, or "". It may be nil.
 	unannounceable func(v vip.VIP) string
 
-	kick           chan struct{} // wakes run after a change of the fields below
+	kick           reconcile.Signal // wakes run after a change of the fields below
 	mu             sync.Mutex
 	resolved       map[string]vip.VIP     // the VIPs by address, with their interfaces as far as these are known
 	misconfigured  map[string]string      // why each VIP cannot be held here, or ""
@@ -57,7 +58,7 @@ type watch struct {
 
 func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, fenceInterface func(context.Context, string) error, log *slog.Logger) (w *watch, err error) {
 	w = &watch{
-		host: h, configured: vips, voteOnly: voteOnly, fenceInterface: fenceInterface, changes: make(chan eligibility), log: log, kick: make(chan struct{}, 1),
+		host: h, configured: vips, voteOnly: voteOnly, fenceInterface: fenceInterface, changes: make(chan eligibility), log: log, kick: reconcile.NewSignal(),
 		resolved: map[string]vip.VIP{}, misconfigured: map[string]string{}, lacksInterface: map[string]bool{}, links: map[string]layer2.Link{},
 		whyGivenUp: map[string]string{}, rulesApplied: map[netip.Addr]bool{}, exclusions: newExclusions(vips, node),
 	}
@@ -125,13 +126,6 @@ func (w *watch) tryFenceInterface(ctx context.Context, iface string) {
 	}
 }
 
-func (w *watch) changed() {
-	select {
-	case w.kick <- struct{}{}:
-	default:
-	}
-}
-
 // setIneligibleFor makes this gateway ineligible for the VIP for the length of the pause.
 func (w *watch) setIneligibleFor(v vip.VIP, why string, pause time.Duration) {
 	name := v.Addr.String()
@@ -146,7 +140,7 @@ func (w *watch) setRulesApplied(addr netip.Addr, is bool) {
 	defer w.mu.Unlock()
 	if w.rulesApplied[addr] != is {
 		w.rulesApplied[addr] = is
-		w.changed()
+		w.kick.Kick()
 	}
 }
 
@@ -154,7 +148,7 @@ func (w *watch) setWhyGivenUp(name, why string) {
 	w.mu.Lock()
 	w.whyGivenUp[name] = why
 	w.mu.Unlock()
-	w.changed()
+	w.kick.Kick()
 }
 
 // eligibilityOf returns whether this gateway is eligible for the named VIP now, and if not, why.

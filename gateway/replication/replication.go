@@ -89,7 +89,7 @@ type Mirror struct {
 	anchors      conntrack.Anchors // this host's private addresses that a cloud maps to VIPs
 	overruns     atomic.Uint64     // how often the kernel has dropped conntrack events
 	changes      atomic.Uint64     // see Changes
-	becameHolder chan struct{}     // signals that this gateway has become the holder of a VIP
+	becameHolder reconcile.Signal  // signals that this gateway has become the holder of a VIP
 
 	listener atomic.Pointer[conntrack.Listener]
 }
@@ -108,7 +108,7 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	m := &Mirror{
 		Config: cfg, log: log, credentials: credentials,
 		server: stream.NewServer(credentials, func() time.Duration { return time.Since(began) }, log),
-		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.PolicyRoutes), becameHolder: make(chan struct{}, 1),
+		byVIP:  map[netip.Addr]*replicator{}, anchors: conntrack.AnchorsOf(cfg.PolicyRoutes), becameHolder: reconcile.NewSignal(),
 	}
 	m.timeouts.Store(&timeouts)
 	m.server.Lag = cfg.OnLag
@@ -125,7 +125,7 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	}
 	for _, policyRoute := range cfg.PolicyRoutes {
 		p := &replicator{
-			mirror: m, reelected: make(chan struct{}, 1), log: log.With("vip", policyRoute.VIP.String()),
+			mirror: m, reelected: reconcile.NewSignal(), log: log.With("vip", policyRoute.VIP.String()),
 			scope: conntrack.Scope{VIP: policyRoute.VIP, Anchor: policyRoute.Anchor, Block: cfg.Blocks[policyRoute.VIP], Zone: m.Zone, Mark: conntrack.Mark{Value: policyRoute.Mark, Mask: cfg.Mask}},
 		}
 		m.replicators, m.byVIP[policyRoute.VIP] = append(m.replicators, p), p

@@ -35,7 +35,7 @@ type replicator struct {
 	log    *slog.Logger
 
 	publisher publisher                       // has the feed while this gateway is the holder
-	reelected chan struct{}                   // signals that this gateway was elected again, in a newer term
+	reelected reconcile.Signal                // signals that this gateway was elected again, in a newer term
 	following atomic.Bool                     // this gateway is a standby
 	reader    atomic.Pointer[stream.Follower] // follower, for callers that must not wait for mu
 	disputes  disputes                        // the holder's flows that this standby has deleted or refused
@@ -100,10 +100,7 @@ func (p *replicator) run(ctx context.Context) error {
 		case elected.term > current.term && feed != nil:
 			feed.RaiseTerm(elected.term)
 			current = elected
-			select {
-			case p.reelected <- struct{}{}:
-			default:
-			}
+			p.reelected.Kick()
 		}
 		// If the holder was unknown for a while and the same one is back, no case above has told the audit log.
 		if holderUnknown && elected.holder == current.holder && (elected.holder != p.mirror.Name || s.Role == election.Holder) {
@@ -144,10 +141,7 @@ func (p *replicator) begin(ctx context.Context, r role) (end func()) {
 		feed := p.publisher.begin(r.since, func(diverged bool) *stream.Feed {
 			return p.mirror.server.Lead(p.scope.VIP.String(), r.term, streamPos, exactlyAtPos && !diverged, holderTable{p})
 		})
-		select {
-		case p.mirror.becameHolder <- struct{}{}:
-		default:
-		}
+		p.mirror.becameHolder.Kick()
 		running.Go(func() {
 			for reconcile.Pause(ctx, wait) {
 				next := time.Now().Add(restoreDelay)

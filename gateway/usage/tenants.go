@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/conntrack"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/internal/sysctl"
 	"github.com/sallyport/sallyport/snat"
 )
@@ -35,8 +36,8 @@ const (
 // tenants turns each count into the usage and the restrictions of the namespaces (the tenants) and pods, and says when an early
 // count is needed. Standbys do the same with their replicated entries, so their rules are ready for a failover.
 type tenants struct {
-	fair bool          // fair shares are enforced
-	wake chan struct{} // tells a waiting Census that the tenants have changed
+	fair bool             // fair shares are enforced
+	wake reconcile.Signal // tells a waiting Census that the tenants have changed
 
 	mu             sync.Mutex
 	plan           cluster.Plan
@@ -70,10 +71,7 @@ func (t *tenants) learn(plan cluster.Plan) {
 	t.plan = plan
 	t.knownTenants = knownTenants
 	if t.limitsApply && t.tenantsChanged {
-		select {
-		case t.wake <- struct{}{}:
-		default:
-		}
+		t.wake.Kick()
 	}
 }
 

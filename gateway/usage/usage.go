@@ -107,7 +107,7 @@ type routeUse struct {
 func New(env part.Env, cfg Config) *Census {
 	return &Census{
 		env: env, cfg: cfg, anchors: conntrack.AnchorsOf(env.PolicyRoutes), reportedAt: map[snat.Restriction]time.Time{},
-		tenants: tenants{fair: cfg.FairShares, wake: make(chan struct{}, 1)},
+		tenants: tenants{fair: cfg.FairShares, wake: reconcile.NewSignal()},
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // A holder resolves its routes' FQDN destinations into a DNS cache, which agents and standby gateways poll. Agents get a version
@@ -24,7 +26,7 @@ const (
 // standbyVersions tracks which version of one VIP's cache each standby has.
 type standbyVersions struct {
 	standbys func() []string
-	newAck   chan struct{} // signalled when a standby acknowledges a version
+	newAck   reconcile.Signal // signalled when a standby acknowledges a version
 
 	waiter          sync.Mutex // held by the one request that waits for the standbys; the others queue behind it
 	releasedVersion uint64     // the highest version that agents may get
@@ -37,7 +39,7 @@ type standbyVersions struct {
 func (s *Server) standbyVersionsOf(vip netip.Addr) *standbyVersions {
 	c, known := s.standbyVersions.Load(vip)
 	if !known {
-		c, _ = s.standbyVersions.LoadOrStore(vip, &standbyVersions{standbys: s.Standbys, newAck: make(chan struct{}, 1), ackedVersion: map[string]uint64{}, missedVersion: map[string]uint64{}})
+		c, _ = s.standbyVersions.LoadOrStore(vip, &standbyVersions{standbys: s.Standbys, newAck: reconcile.NewSignal(), ackedVersion: map[string]uint64{}, missedVersion: map[string]uint64{}})
 	}
 	return c.(*standbyVersions)
 }
@@ -51,10 +53,7 @@ func (c *standbyVersions) acknowledge(standby string, version uint64) {
 		return
 	}
 	c.ackedVersion[standby] = version
-	select {
-	case c.newAck <- struct{}{}:
-	default:
-	}
+	c.newAck.Kick()
 }
 
 // await returns when the standbys have the version, or after standbyTimeout.

@@ -53,7 +53,7 @@ type View struct {
 	// deliver). It is nil once there are none.
 	savedRemainder *cluster.Snapshot
 
-	dirty chan struct{} // signals that the view must be saved
+	dirty reconcile.Signal // signals that the view must be saved
 }
 
 const (
@@ -70,7 +70,7 @@ const (
 func NewView(source Source, stateDir, program string, changed func(), log *slog.Logger) *View {
 	return &View{
 		source: source, file: filepath.Join(stateDir, program+"-view.json"), changed: changed, log: log,
-		dirty: make(chan struct{}, 1),
+		dirty: reconcile.NewSignal(),
 	}
 }
 
@@ -236,10 +236,7 @@ func (v *View) fallBackToSaved(ctx context.Context) error {
 
 // markDirty has the view saved soon.
 func (v *View) markDirty() {
-	select {
-	case v.dirty <- struct{}{}:
-	default:
-	}
+	v.dirty.Kick()
 }
 
 // runSaves writes the view to disk a while after each change. Saving immediately would take the CPU from applying the change.

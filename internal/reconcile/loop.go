@@ -31,7 +31,7 @@ type Loop struct {
 	Failure      string
 	FailureLevel slog.Level
 
-	kick, hurry chan struct{}
+	kick, hurry Signal
 
 	mu         sync.Mutex
 	progressed time.Time     // when the current run began or last made progress; zero between runs
@@ -59,7 +59,7 @@ const logAgainAfter = 30 * time.Second
 // New returns a loop that is ready for Kick and Run.
 func New(name string, log *slog.Logger, do func(context.Context) error) *Loop {
 	return &Loop{
-		Name: name, Do: do, Log: log, kick: make(chan struct{}, 1), hurry: make(chan struct{}, 1),
+		Name: name, Do: do, Log: log, kick: NewSignal(), hurry: NewSignal(),
 		Debounce: 2 * time.Millisecond, Retry: 200 * time.Millisecond, Resync: 30 * time.Second,
 		Failure: "apply failed, will be retried", FailureLevel: slog.LevelError,
 	}
@@ -67,18 +67,12 @@ func New(name string, log *slog.Logger, do func(context.Context) error) *Loop {
 
 // Kick asks for a run. It never blocks.
 func (l *Loop) Kick() {
-	select {
-	case l.kick <- struct{}{}:
-	default:
-	}
+	l.kick.Kick()
 }
 
 // Hurry is a Kick whose run does not wait for the rate limit, because a new pod or a DNS response waits for it.
 func (l *Loop) Hurry() {
-	select {
-	case l.hurry <- struct{}{}:
-	default:
-	}
+	l.hurry.Kick()
 	l.Kick()
 }
 

@@ -28,7 +28,7 @@ type Block struct {
 	announcer *Announcer
 	vip       vip.VIP
 	loop      *reconcile.Loop
-	changed   chan struct{} // wakes the goroutine that announces the addresses
+	changed   reconcile.Signal // wakes the goroutine that announces the addresses
 
 	// Only the loop uses these.
 	listener  *layer2.BlockListener
@@ -60,7 +60,7 @@ const (
 
 // AddBlock creates the Block of a VIP. Call it before any Announcer.Claim.
 func (a *Announcer) AddBlock(v vip.VIP) *Block {
-	b := &Block{announcer: a, vip: v, changed: make(chan struct{}, 1), conflicts: map[netip.Addr]conflict{}, probed: map[netip.Addr]bool{}}
+	b := &Block{announcer: a, vip: v, changed: reconcile.NewSignal(), conflicts: map[netip.Addr]conflict{}, probed: map[netip.Addr]bool{}}
 	b.loop = reconcile.New("block", a.log, b.listen)
 	b.loop.Failure = "cannot answer ARP or NDP for a block, will retry"
 	a.blocks[v.Addr] = b
@@ -160,10 +160,7 @@ func (b *Block) listen(context.Context) error {
 		b.stopListening()
 		return nil
 	}
-	select {
-	case b.changed <- struct{}{}:
-	default:
-	}
+	b.changed.Kick()
 	interfaceAddrs, err := host.InterfaceAddrs(v)
 	if err != nil {
 		return err

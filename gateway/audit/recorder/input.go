@@ -41,7 +41,7 @@ func (a *Recorder) QueueEvents(batch []conntrack.Event) {
 	}
 	a.queue.mu.Unlock()
 	if queued {
-		a.wakeUp()
+		a.wake.Kick()
 	}
 }
 
@@ -99,7 +99,7 @@ func replicated(ev *conntrack.Event) bool {
 func (a *Recorder) SetHolder(vip netip.Addr, holder string) {
 	if a != nil {
 		a.queue.add(item{at: time.Now(), kind: kindHolder, vip: vip, holder: holder})
-		a.wakeUp()
+		a.wake.Kick()
 	}
 }
 
@@ -107,7 +107,7 @@ func (a *Recorder) SetHolder(vip netip.Addr, holder string) {
 func (a *Recorder) TookOver() {
 	if a != nil {
 		a.queue.add(item{at: time.Now(), kind: kindTookOver})
-		a.wakeUp()
+		a.wake.Kick()
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/vip"
 )
 
@@ -25,7 +26,7 @@ type Mover struct {
 	lastCheck savedCheck // a file that tells the gateway's next process whether the check has passed
 	log       *slog.Logger
 	started   time.Time
-	wake      chan struct{}
+	wake      reconcile.Signal
 
 	mu       sync.Mutex
 	delivery *vip.Delivery
@@ -41,7 +42,7 @@ type Mover struct {
 // newMover returns a Mover for a standby. vipCount is the number of the gateway's VIPs, which share one budget of API calls.
 func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vipCount int, call runner, log *slog.Logger) *Mover {
 	m := &Mover{
-		cfg: cfg, vip: v, times: times, call: call, lastCheck: newSavedCheck(cfg, v), log: log.With("vip", v.Addr), started: time.Now(), wake: make(chan struct{}, 1),
+		cfg: cfg, vip: v, times: times, call: call, lastCheck: newSavedCheck(cfg, v), log: log.With("vip", v.Addr), started: time.Now(), wake: reconcile.NewSignal(),
 		kill: func() {}, state: vip.CloudUnknown, since: time.Now(), logged: map[vip.Verb]string{},
 		calls: map[string]map[string]uint64{
 			string(vip.Check): {string(vip.Yes): 0, string(vip.Elsewhere): 0, string(vip.Unsafe): 0, string(vip.Failed): 0},
@@ -121,10 +122,7 @@ func (m *Mover) step(change func(now time.Duration)) {
 	if changed && m.cfg.Changed != nil {
 		m.cfg.Changed(m.vip.Addr)
 	}
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
+	m.wake.Kick()
 }
 
 func (m *Mover) run(ctx context.Context) {

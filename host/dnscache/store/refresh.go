@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/host/dnscache"
 	"github.com/sallyport/sallyport/host/dnscache/lookup"
 	"github.com/sallyport/sallyport/host/holderapi"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // Each VIP has a DNS cache with the addresses of its routes' hostnames. The VIP's holder resolves the hostnames (Refresh). Agents
@@ -36,7 +37,7 @@ type silence struct {
 // Refresh runs on the holder. It resolves each hostname of a VIP whenever it is due, until the context ends.
 func (s *Store) Refresh(ctx context.Context, vip netip.Addr, resolver lookup.Resolver) {
 	s.noteAnswer(vip, nil) // this gateway is the holder now, so forget the silence of an earlier one
-	answered, slots := make(chan struct{}, 1), make(chan struct{}, mostLookups)
+	answered, slots := reconcile.NewSignal(), make(chan struct{}, mostLookups)
 	var lookups sync.WaitGroup
 	defer lookups.Wait()
 	for {
@@ -64,10 +65,7 @@ func (s *Store) Refresh(ctx context.Context, vip netip.Addr, resolver lookup.Res
 					}
 					return cache.RecordAnswer(name, answer, time.Now())
 				})
-				select {
-				case answered <- struct{}{}:
-				default:
-				}
+				answered.Kick()
 			})
 		}
 		select {

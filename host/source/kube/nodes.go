@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"github.com/sallyport/sallyport/cluster/allowlist"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 // Nodes provides the list of the nodes' addresses, for firewalls outside the cluster. It needs RBAC permission to list and
@@ -21,13 +22,13 @@ type Nodes struct {
 	client *Client
 	types  []corev1.NodeAddressType
 	table  *table[allowlist.Entry]
-	kick   chan struct{}
+	kick   reconcile.Signal
 	log    *slog.Logger
 }
 
 // NewNodes returns a Nodes that lists the addresses of the given types: InternalIP, ExternalIP or both.
 func NewNodes(client *Client, types []string, log *slog.Logger) (*Nodes, error) {
-	n := &Nodes{client: client, kick: make(chan struct{}, 1), log: log}
+	n := &Nodes{client: client, kick: reconcile.NewSignal(), log: log}
 	for _, t := range types {
 		if t != string(corev1.NodeInternalIP) && t != string(corev1.NodeExternalIP) {
 			return nil, fmt.Errorf("--node-address %s: choose InternalIP, ExternalIP or both", t)
@@ -35,10 +36,7 @@ func NewNodes(client *Client, types []string, log *slog.Logger) (*Nodes, error) 
 		n.types = append(n.types, corev1.NodeAddressType(t))
 	}
 	n.table = newTable("Node", func() {
-		select {
-		case n.kick <- struct{}{}:
-		default:
-		}
+		n.kick.Kick()
 	}, func(obj any) (allowlist.Entry, field.ErrorList) { return n.entry(obj.(*corev1.Node)) })
 	return n, nil
 }

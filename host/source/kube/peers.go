@@ -21,6 +21,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/cluster/savedview"
 	"github.com/sallyport/sallyport/internal/atomicfile"
+	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/internal/safefile"
 )
 
@@ -76,14 +77,11 @@ func (p *Peers) Run(ctx context.Context, set func([]netip.Addr)) error {
 	if len(last) > 0 {
 		set(last)
 	}
-	kick := make(chan struct{}, 1)
+	kick := reconcile.NewSignal()
 	// hosts is the cache of the watched pods. The first function is called after each change. The second converts a Pod to a
 	// peer.
 	hosts := newTable("Pod", func() {
-		select {
-		case kick <- struct{}{}:
-		default:
-		}
+		kick.Kick()
 	}, func(obj any) (peer, field.ErrorList) {
 		addrs, errs := hostOf(obj)
 		return peer{addrs, rolloutPodOf(obj.(*corev1.Pod))}, errs

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/api/v1alpha1"
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/host/source/objects"
+	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
 const (
@@ -44,8 +45,8 @@ type Source struct {
 	node   string
 	// onlyNamespace, if set, is the only namespace that is read, and no pods are read.
 	onlyNamespace *string
-	readsAllPods  bool          // set for a proxy that reads the pods of all nodes
-	kick          chan struct{} // signals that a table has changed
+	readsAllPods  bool             // set for a proxy that reads the pods of all nodes
+	kick          reconcile.Signal // signals that a table has changed
 
 	routes           *table[cluster.Route]
 	pods             podStore
@@ -60,7 +61,7 @@ type Source struct {
 // NewSource returns a source of the named node's pods, for an agent. If node is "", it returns a source of all pods, for a
 // gateway.
 func NewSource(client *Client, node string) *Source {
-	s := &Source{client: client, node: node, kick: make(chan struct{}, 1)}
+	s := &Source{client: client, node: node, kick: reconcile.NewSignal()}
 	interned := objects.NewIntern() // keeps one copy of the strings and labels that pods have in common
 	s.routes = newTable(v1alpha1.Kind, s.changed, func(obj any) (cluster.Route, field.ErrorList) {
 		r := obj.(*v1alpha1.EgressRoute)
@@ -183,10 +184,7 @@ func (s *Source) intervalAfter(view cluster.Snapshot) time.Duration {
 }
 
 func (s *Source) changed() {
-	select {
-	case s.kick <- struct{}{}:
-	default:
-	}
+	s.kick.Kick()
 }
 
 // These are keys in watchErrors, for a list that is empty although it must at least include this process's own Node or pod.

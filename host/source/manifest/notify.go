@@ -16,7 +16,7 @@ import (
 // polls find the changes, also on a file system that sends none. A nil notifier never rests.
 type notifier struct {
 	watcher *fsnotify.Watcher
-	changed chan struct{}
+	changed reconcile.Signal
 
 	mu    sync.Mutex
 	paths map[string]bool // with a notification since the last poll
@@ -32,7 +32,7 @@ func newNotifier() *notifier {
 	if err != nil {
 		return nil
 	}
-	return &notifier{watcher: watcher, changed: make(chan struct{}, 1), paths: map[string]bool{}}
+	return &notifier{watcher: watcher, changed: reconcile.NewSignal(), paths: map[string]bool{}}
 }
 
 // run passes on the notifications until the context ends.
@@ -47,10 +47,7 @@ func (n *notifier) run(ctx context.Context) {
 		case err := <-n.watcher.Errors: // the kernel's queue has overflowed
 			n.note("", err != nil)
 		}
-		select {
-		case n.changed <- struct{}{}:
-		default:
-		}
+		n.changed.Kick()
 	}
 }
 
