@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/sockfilter"
 )
 
 // Config describes a socket.
@@ -78,15 +80,7 @@ func (s *Socket) SetFilter(filter []bpf.Instruction) error {
 	if len(filter) == 0 {
 		return nil
 	}
-	raw, err := bpf.Assemble(filter)
-	if err != nil {
-		return fmt.Errorf("assemble the event filter: %w", err)
-	}
-	kernel := make([]unix.SockFilter, len(raw))
-	for i, in := range raw {
-		kernel[i] = unix.SockFilter{Code: in.Op, Jt: in.Jt, Jf: in.Jf, K: in.K}
-	}
-	if err := unix.SetsockoptSockFprog(s.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(kernel)), Filter: &kernel[0]}); err != nil {
+	if err := sockfilter.Attach(s.fd, filter); err != nil {
 		return fmt.Errorf("attach the event filter: %w", err)
 	}
 	return nil

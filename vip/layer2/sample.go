@@ -7,7 +7,10 @@ import (
 	"math"
 	"net/netip"
 
+	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/sockfilter"
 )
 
 // Acknowledgement is the header of a TCP segment with the ACK flag that has arrived on an interface.
@@ -34,7 +37,7 @@ func (h *Host) SampleTCP(to ...netip.Prefix) (*TCPSampler, error) {
 			return err
 		}
 		return errors.Join(
-			attachFilter(s.socket, tcpTo(to)),
+			sockfilter.Attach(s.socket, tcpTo(to)),
 			unix.SetsockoptInt(s.socket, unix.SOL_PACKET, unix.PACKET_IGNORE_OUTGOING, 1),
 			unix.Bind(s.socket, &unix.SockaddrLinklayer{Protocol: networkOrder(unix.ETH_P_ALL)}))
 	})
@@ -46,7 +49,7 @@ func (h *Host) SampleTCP(to ...netip.Prefix) (*TCPSampler, error) {
 }
 
 // tcpTo returns a classic BPF filter that accepts the TCP packets to the prefixes.
-func tcpTo(prefixes []netip.Prefix) (filter []unix.SockFilter) {
+func tcpTo(prefixes []netip.Prefix) (filter []bpf.Instruction) {
 	const etherType = 0xfffff000 // SKF_AD_PROTOCOL
 	// A packet matches a prefix if, for each word, the 32 bits at offset equal value under mask. The words test the EtherType,
 	// the IP header's protocol field, and the destination address. Offsets count from the IP header. IPv4's word at 6 has the
@@ -66,13 +69,13 @@ func tcpTo(prefixes []netip.Prefix) (filter []unix.SockFilter) {
 		for i, w := range words {
 			toNextPrefix := uint8(3*(len(words)-1-i) + 1) // skip three instructions for each later word, and the accept
 			filter = append(filter,
-				unix.SockFilter{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: w.offset},
-				unix.SockFilter{Code: unix.BPF_ALU | unix.BPF_AND | unix.BPF_K, K: w.mask},
-				unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: w.value, Jf: toNextPrefix})
+				bpf.LoadAbsolute{Off: w.offset, Size: 4},
+				bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: w.mask},
+				bpf.JumpIf{Cond: bpf.JumpEqual, Val: w.value, SkipFalse: toNextPrefix})
 		}
-		filter = append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K, K: sampleSize}) // accept that many bytes
+		filter = append(filter, bpf.RetConstant{Val: sampleSize}) // accept that many bytes
 	}
-	return append(filter, unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}) // no prefix matched: drop
+	return append(filter, bpf.RetConstant{Val: 0}) // no prefix matched: drop
 }
 
 // Close closes the socket. That blocks for an RCU grace period.

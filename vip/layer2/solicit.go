@@ -10,9 +10,11 @@ import (
 	"slices"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/netlink/listwatch"
+	"github.com/sallyport/sallyport/internal/sockfilter"
 )
 
 // This file sends ARP requests and neighbour solicitations, and receives the answers. A gateway uses them to check that its
@@ -91,13 +93,13 @@ func (a *AnswerListener) open() (err error) {
 	if a.arp, err = unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|flags, int(networkOrder(unix.ETH_P_ARP))); err != nil {
 		return err
 	}
-	onlyReplies := []unix.SockFilter{ // the requests of a large network would fill the socket's buffer
-		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: 6}, // the ARP operation
-		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: Reply, Jf: 1},
-		{Code: unix.BPF_RET | unix.BPF_K, K: frameSize},
-		{Code: unix.BPF_RET | unix.BPF_K},
+	onlyReplies := []bpf.Instruction{ // the requests of a large network would fill the socket's buffer
+		bpf.LoadAbsolute{Off: 6, Size: 2}, // the ARP operation
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: Reply, SkipFalse: 1},
+		bpf.RetConstant{Val: frameSize},
+		bpf.RetConstant{Val: 0},
 	}
-	if err := attachFilter(a.arp, onlyReplies); err != nil {
+	if err := sockfilter.Attach(a.arp, onlyReplies); err != nil {
 		return err
 	}
 	// NDP uses a raw ICMPv6 socket, because a packet socket would have to look at every IPv6 packet that the host forwards.
@@ -109,20 +111,16 @@ func (a *AnswerListener) open() (err error) {
 		return err
 	}
 	const hopLimit = 0xfff00000 + 7       // SKF_NET_OFF, plus the hop limit's offset in the IPv6 header
-	onlyFromTheLink := []unix.SockFilter{ // RFC 4861, section 7.1.2
-		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: hopLimit},
-		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: 255, Jf: 1},
-		{Code: unix.BPF_RET | unix.BPF_K, K: math.MaxUint32},
-		{Code: unix.BPF_RET | unix.BPF_K},
+	onlyFromTheLink := []bpf.Instruction{ // RFC 4861, section 7.1.2
+		bpf.LoadAbsolute{Off: hopLimit, Size: 1},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: 255, SkipFalse: 1},
+		bpf.RetConstant{Val: math.MaxUint32},
+		bpf.RetConstant{Val: 0},
 	}
 	return errors.Join(
 		acceptICMPv6(a.ndp, advertisement),
 		unix.SetsockoptInt(a.ndp, unix.IPPROTO_IPV6, unix.IPV6_RECVPKTINFO, 1),
-		attachFilter(a.ndp, onlyFromTheLink))
-}
-
-func attachFilter(socket int, filter []unix.SockFilter) error {
-	return unix.SetsockoptSockFprog(socket, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
+		sockfilter.Attach(a.ndp, onlyFromTheLink))
 }
 
 // Close closes the sockets.

@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"math"
 
+	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/sallyport/sallyport/internal/sockfilter"
 )
 
 // skipHarmlessRoutes attaches a socket filter that drops the route events which removedByOthers would ignore: additions that
@@ -19,18 +22,19 @@ func skipHarmlessRoutes(fd int, own uint32) error {
 		return uint32(binary.BigEndian.Uint16(binary.NativeEndian.AppendUint16(nil, v)))
 	}
 	// The last two instructions are the jumps' targets: the first passes the event, and the second skips it.
-	program := []unix.SockFilter{
-		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: typeAt},
-		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: half(unix.RTM_DELROUTE), Jt: 3}, // a deletion: go to the check of the port ID
-		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: half(unix.RTM_NEWROUTE), Jf: 4}, // no route event: pass
-		{Code: unix.BPF_LD | unix.BPF_H | unix.BPF_ABS, K: flagsAt},
-		{Code: unix.BPF_JMP | unix.BPF_JSET, K: half(unix.NLM_F_REPLACE), Jf: 3}, // replaces nothing: skip
-		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: portAt},
-		{Code: unix.BPF_JMP | unix.BPF_JEQ, K: binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, own)), Jt: 1}, // skip
-		{Code: unix.BPF_RET, K: math.MaxUint32},
-		{Code: unix.BPF_RET},
+	ownPort := binary.BigEndian.Uint32(binary.NativeEndian.AppendUint32(nil, own))
+	program := []bpf.Instruction{
+		bpf.LoadAbsolute{Off: typeAt, Size: 2},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: half(unix.RTM_DELROUTE), SkipTrue: 3},  // a deletion: check the port ID
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: half(unix.RTM_NEWROUTE), SkipFalse: 4}, // no route event: pass
+		bpf.LoadAbsolute{Off: flagsAt, Size: 2},
+		bpf.JumpIf{Cond: bpf.JumpBitsSet, Val: half(unix.NLM_F_REPLACE), SkipFalse: 3}, // replaces nothing: skip
+		bpf.LoadAbsolute{Off: portAt, Size: 4},
+		bpf.JumpIf{Cond: bpf.JumpEqual, Val: ownPort, SkipTrue: 1}, // skip
+		bpf.RetConstant{Val: math.MaxUint32},
+		bpf.RetConstant{Val: 0},
 	}
-	if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]}); err != nil {
+	if err := sockfilter.Attach(fd, program); err != nil {
 		return fmt.Errorf("filter the events of routes: %w", err)
 	}
 	return nil
