@@ -1,12 +1,15 @@
-// Package echo builds the ICMP echo requests (RFC 792, RFC 4443) of Sallyport's probes.
+// Package echo builds and reads the ICMP echo messages (RFC 792, RFC 4443) of Sallyport's probes.
 package echo
 
 import (
+	"encoding/binary"
 	"net/netip"
 
 	"golang.org/x/net/icmp"
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
+
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 // Request is a ping.
@@ -27,4 +30,26 @@ func (r Request) Marshal() []byte {
 	}
 	message, _ := m.Marshal(pseudoHeader) // only an unknown type fails
 	return message
+}
+
+// HeaderSize is the size in bytes of an echo message without data.
+const HeaderSize = 8
+
+// Parse returns the identifier and the data of an ICMP message without an IP header. ok is false if the message is too short.
+// The caller must know that it is an echo message.
+func Parse(message []byte) (id uint16, data []byte, ok bool) {
+	if len(message) < HeaderSize {
+		return 0, nil, false
+	}
+	return binary.BigEndian.Uint16(message[4:]), message[HeaderSize:], true
+}
+
+// IsReply reports whether an ICMP message without an IP header answers an echo request with the identifier.
+func IsReply(message []byte, family inet.Family, id uint16) bool {
+	reply := byte(ipv4.ICMPTypeEchoReply)
+	if family == inet.IPv6 {
+		reply = byte(ipv6.ICMPTypeEchoReply)
+	}
+	got, _, ok := Parse(message)
+	return ok && message[0] == reply && got == id
 }

@@ -29,6 +29,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/internal/checksum"
 	"github.com/sallyport/sallyport/internal/echo"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 const (
@@ -144,17 +145,11 @@ func answered(pings net.PacketConn, node netip.Addr, id uint16) bool {
 		if err != nil {
 			return false
 		}
-		// buf[0] is the ICMP type: an echo reply has 0 in ICMPv4, and echoReply in ICMPv6. buf[4:] begins with the echo's ID.
-		if n >= 8 && (buf[0] == 0 || node.Is6() && buf[0] == echoReply) && binary.BigEndian.Uint16(buf[4:]) == id && from.String() == node.String() {
+		if echo.IsReply(buf[:n], inet.FamilyOf(node), id) && from.String() == node.String() {
 			return true
 		}
 	}
 }
-
-// ICMPv6 message types (RFC 4443).
-const (
-	echoReply = 129
-)
 
 // packet returns an echo request (RFC 792, RFC 4443) in VXLAN-GPE (draft-ietf-nvo3-vxlan-gpe, section 3.1).
 func packet(vni uint32, from, to netip.Addr, id, sequence uint16, data ...byte) []byte {

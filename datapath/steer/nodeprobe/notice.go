@@ -2,7 +2,6 @@ package nodeprobe
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -22,9 +21,8 @@ import (
 // inside a tunnel packet, so it needs no port of its own. A ticket, the secret with which an agent proves its address to the
 // holder (package holderapi), travels in the same way, as the data of a ping with another ID.
 const (
-	NoticeID   = 0x5a11 // the ICMP echo identifier of a notice
-	ticketID   = 0x5a12 // the ICMP echo identifier of a ticket
-	noticeSize = 8      // an ICMP echo header without data
+	NoticeID = 0x5a11 // the ICMP echo identifier of a notice
+	ticketID = 0x5a12 // the ICMP echo identifier of a ticket
 )
 
 // Notify sends one notice to the node. The packet may be lost. inside is the address that nodes tunnel the VIP's packets to:
@@ -79,12 +77,13 @@ func Notices(ctx context.Context, family inet.Family, onNotice func(inside netip
 			return nil
 		case err != nil:
 			return fmt.Errorf("receive pings: %w", err)
-		case n == noticeSize && binary.BigEndian.Uint16(buf[4:]) == NoticeID:
-			source, _ := netip.AddrFromSlice(from.IP)
+		}
+		source, _ := netip.AddrFromSlice(from.IP)
+		switch id, data, ok := echo.Parse(buf[:n]); {
+		case ok && id == NoticeID && len(data) == 0:
 			onNotice(source.Unmap())
-		case n > noticeSize && binary.BigEndian.Uint16(buf[4:]) == ticketID:
-			source, _ := netip.AddrFromSlice(from.IP)
-			onTicket(source.Unmap(), slices.Clone(buf[noticeSize:n]))
+		case ok && id == ticketID && len(data) > 0:
+			onTicket(source.Unmap(), slices.Clone(data))
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"os"
 	"slices"
 	"time"
 
@@ -18,10 +19,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/sallyport/sallyport/internal/echo"
+	"github.com/sallyport/sallyport/internal/inet"
 )
 
 const (
-	echoHeader   = 8 // bytes
 	tries        = 3
 	replyTimeout = 400 * time.Millisecond
 	// copies is how many pings of the largest size each try sends before a path counts as too narrow for it.
@@ -35,7 +36,6 @@ type family struct {
 	network, any string // the arguments of net.ListenPacket
 	header       int    // the size of the IP header
 	sourceEnd    uint32 // where the source address ends in that header
-	reply        byte   // the ICMP type of an echo reply
 	// level and options are the socket options that forbid fragmentation and ignore the cached path MTU. A packet larger than
 	// the interface's MTU then fails with EMSGSIZE.
 	level   int
@@ -43,9 +43,9 @@ type family struct {
 }
 
 var (
-	ipv4 = family{network: "ip4:icmp", any: "0.0.0.0", header: 20, sourceEnd: 16, reply: 0,
+	ipv4 = family{network: "ip4:icmp", any: "0.0.0.0", header: 20, sourceEnd: 16,
 		level: unix.IPPROTO_IP, options: map[int]int{unix.IP_MTU_DISCOVER: unix.IP_PMTUDISC_PROBE}}
-	ipv6 = family{network: "ip6:ipv6-icmp", any: "::", header: 40, sourceEnd: 24, reply: 129,
+	ipv6 = family{network: "ip6:ipv6-icmp", any: "::", header: 40, sourceEnd: 24,
 		level: unix.IPPROTO_IPV6, options: map[int]int{unix.IPV6_MTU_DISCOVER: unix.IPV6_PMTUDISC_PROBE, unix.IPV6_DONTFRAG: 1}}
 )
 
@@ -125,7 +125,7 @@ func (f family) receiveOnlyFrom(conn net.PacketConn, from netip.Addr) error {
 func (f family) ping(conn net.PacketConn, to netip.Addr, id uint16, sizes []int) (int, error) {
 	largest := 0
 	for _, size := range sizes {
-		msg := echo.Request{To: to, ID: id, Data: make([]byte, size-f.header-echoHeader)}.Marshal()
+		msg := echo.Request{To: to, ID: id, Data: make([]byte, size-f.header-echo.HeaderSize)}.Marshal()
 		_, err := conn.WriteTo(msg, &net.IPAddr{IP: to.AsSlice()})
 		switch {
 		case errors.Is(err, unix.EMSGSIZE): // larger than the interface's MTU
@@ -142,20 +142,15 @@ func (f family) ping(conn net.PacketConn, to netip.Addr, id uint16, sizes []int)
 	buf := make([]byte, 1<<16)
 	for echoed < largest {
 		n, from, err := conn.ReadFrom(buf)
-		if errors.Is(err, unix.EAGAIN) || isTimeout(err) {
+		if errors.Is(err, unix.EAGAIN) || errors.Is(err, os.ErrDeadlineExceeded) {
 			break
 		}
 		if err != nil {
 			return 0, fmt.Errorf("receive the reply from %s: %w", to, err)
 		}
-		if n >= echoHeader && buf[0] == f.reply && binary.BigEndian.Uint16(buf[4:]) == id && from.String() == to.String() {
+		if echo.IsReply(buf[:n], inet.FamilyOf(to), id) && from.String() == to.String() {
 			echoed = max(echoed, n+f.header)
 		}
 	}
 	return echoed, nil
-}
-
-func isTimeout(err error) bool {
-	var t net.Error
-	return errors.As(err, &t) && t.Timeout()
 }
