@@ -107,7 +107,8 @@ func (g *Gossip) isAlive(addr netip.AddrPort) bool {
 	return g.addressBook.isAlive(addr)
 }
 
-// joinCause returns why a join failed, without the ports and durations that make every error text different.
+// joinCause returns why a join failed, without the ports and durations that make every error text different. It has to
+// match texts, because memberlist does not wrap the cause.
 func joinCause(err error) string {
 	if err == nil {
 		return ""
@@ -157,8 +158,7 @@ func (g *Gossip) noteResolved(host string, port uint16, ips []netip.Addr, err er
 	if err != nil {
 		// The earlier addresses stay: it may be the name service that is down.
 		cause := err.Error()
-		var dns *net.DNSError
-		if errors.As(err, &dns) {
+		if dns, is := errors.AsType[*net.DNSError](err); is {
 			cause = dns.Err
 		}
 		g.unresolved[host] = cluster.JoinUnresolved.On(cluster.Object{Name: key},

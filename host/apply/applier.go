@@ -131,7 +131,7 @@ func (c *Applier) apply(ctx context.Context, w Wanted, result *ApplyResult, appl
 
 func (c *Applier) applyRules(ctx context.Context, w Wanted, result *ApplyResult) error {
 	err := c.Filter.Apply(ctx, c.Tunnel, w)
-	if rejected := (rejection{}); errors.As(err, &rejected) {
+	if rejected, is := errors.AsType[rejection](err); is {
 		result.Rejected[w.Table.Family] = true
 		result.MayLeak = result.MayLeak || rejected.mayLeak
 	} else {

@@ -153,11 +153,10 @@ func (r Resolver) firstAnswer(ctx context.Context, query *dns.Msg) (*dns.Msg, ne
 
 // reason strips the port numbers from an error, so that the same failure always has the same text.
 func reason(err error) error {
-	var opErr *net.OpError
-	switch {
+	switch opErr, isOpErr := errors.AsType[*net.OpError](err); {
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded), errors.Is(err, net.ErrClosed):
 		return errors.New("timeout")
-	case errors.As(err, &opErr):
+	case isOpErr:
 		return opErr.Err
 	}
 	return err
