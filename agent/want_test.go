@@ -169,7 +169,7 @@ func TestTheKernelAcceptsEveryTableOfAnyView(t *testing.T) {
 		for _, n := range drawNodes(rt) {
 			for _, table := range n.tables() {
 				if err := applier.Apply(t.Context(), table); err != nil {
-					rt.Fatalf("%v\n%s", err, table.Listing())
+					rt.Fatalf("%v\n%s", err, model.Listing(table))
 				}
 			}
 			if recording.On() { // for older kernels to load

@@ -7,6 +7,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/model"
 )
 
 func TestAnAnchorStandsForItsVIPOnThePartnersSide(t *testing.T) {
@@ -23,7 +24,7 @@ func TestAnAnchorStandsForItsVIPOnThePartnersSide(t *testing.T) {
 	if err := table.Validate(); err != nil {
 		t.Error(err)
 	}
-	golden(t, "testdata/anchor.txt", table.Listing())
+	golden(t, "testdata/anchor.txt", model.Listing(table))
 	if plan.Callbacks[0].VIP != vip || cfg.Crowded[0].VIP != vip {
 		t.Error("the caller's plan was changed")
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/model"
 )
 
 var (
@@ -135,9 +136,9 @@ func TestRulesOfRestrictionsAndLimits(t *testing.T) {
 	if err := table.Validate(); err != nil {
 		t.Error(err)
 	}
-	golden(t, "testdata/restrictions.txt", nf.Table{Name: TableName, Sets: table.Sets[len(plain.Sets):], Chains: table.Chains[len(plain.Chains):]}.Listing())
+	golden(t, "testdata/restrictions.txt", model.Listing(nf.Table{Name: TableName, Sets: table.Sets[len(plain.Sets):], Chains: table.Chains[len(plain.Chains):]}))
 	cfg.WithoutRates = true
-	if listing := Table(cfg, inet.IPv4, plan, policyRoutes).Listing(); strings.Contains(listing, "above") || !strings.Contains(listing, "count "+RefusedShare) {
+	if listing := model.Listing(Table(cfg, inet.IPv4, plan, policyRoutes)); strings.Contains(listing, "above") || !strings.Contains(listing, "count "+RefusedShare) {
 		t.Errorf("a kernel without rates gets these rules:\n%s", listing)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/model"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata")
@@ -102,7 +103,7 @@ func TestTable(t *testing.T) {
 		if err := table.Validate(); err != nil {
 			t.Errorf("%s: %v", c.file, err)
 		}
-		golden(t, c.file, table.Listing())
+		golden(t, c.file, model.Listing(table))
 	}
 }
 
@@ -168,7 +169,7 @@ func TestNoPlanChangesAChainThatSetsTheZone(t *testing.T) {
 			return !slices.ContainsFunc(c.Rules, func(r nf.Rule) bool { _, is := r.Action.(nf.Zone); return is })
 		})
 	}
-	if diff := cmp.Diff(nf.Table{Chains: settingTheZone(cluster.Plan{})}.Listing(), nf.Table{Chains: settingTheZone(calledBack())}.Listing()); diff != "" {
+	if diff := cmp.Diff(model.Listing(nf.Table{Chains: settingTheZone(cluster.Plan{})}), model.Listing(nf.Table{Chains: settingTheZone(calledBack())})); diff != "" {
 		t.Errorf("a plan with routes and callbacks changes these chains:\n%s", diff)
 	}
 }

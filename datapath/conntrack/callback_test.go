@@ -78,7 +78,7 @@ func (l *takeoverLab) replicate(want int) {
 	if len(told) != want {
 		l.t.Fatalf("the holder tells of %+v, want %d connections", told, want)
 	}
-	m, err := flows.Decode(flows.Encode(flows.Message{Kind: flows.Snapshot, Changes: told}))
+	m, err := new(flows.Decoder).Decode(flows.Encode(flows.Message{Kind: flows.Snapshot, Changes: told}))
 	if err != nil {
 		l.t.Fatal(err)
 	}

@@ -117,10 +117,7 @@ type Decoder struct {
 	body    bytes.Buffer
 }
 
-// Decode parses a message, and refuses a malformed one.
-func Decode(b []byte) (Message, error) { return new(Decoder).Decode(b) }
-
-// Decode is like the function Decode, but the message's Changes are valid only until the next call.
+// Decode parses a message, and refuses a malformed one. The message's Changes are valid only until the next call.
 func (d *Decoder) Decode(b []byte) (Message, error) {
 	switch {
 	case len(b) < headLen:

@@ -19,7 +19,7 @@ func drain(t *testing.T, c *flows.Cursor) (changes []flows.Change) {
 		if !ok {
 			return changes
 		}
-		m, err := flows.Decode(b.Frame)
+		m, err := new(flows.Decoder).Decode(b.Frame)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -153,7 +153,7 @@ func TestATableThatIsAheadIsNotExact(t *testing.T) {
 	}
 	l.Seal()
 	b, _ := c.Next()
-	m, err := flows.Decode(b.Frame)
+	m, err := new(flows.Decoder).Decode(b.Frame)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -240,7 +240,7 @@ func (s *sim) hear(p *pipe) {
 	if len(p.up) == 0 {
 		return
 	}
-	m, err := flows.Decode(p.up[0])
+	m, err := new(flows.Decoder).Decode(p.up[0])
 	p.up = p.up[1:]
 	switch {
 	case err != nil:
@@ -337,7 +337,7 @@ func (s *sim) step() {
 }
 
 func (s *sim) termOf(frame []byte) uint64 {
-	m, err := flows.Decode(frame)
+	m, err := new(flows.Decoder).Decode(frame)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/tunnel"
 	"github.com/sallyport/sallyport/internal/inet"
 	nf "github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/model"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata")
@@ -104,7 +105,7 @@ func TestResponses(t *testing.T) {
 	if err := table.Validate(); err != nil {
 		t.Error(err)
 	}
-	golden(t, "testdata/responses.txt", table.Listing())
+	golden(t, "testdata/responses.txt", model.Listing(table))
 	none := nf.Table{Name: TableName}
 	if responses.AddTo(&none, plan(), node()); len(none.Chains) > 0 {
 		t.Errorf("without a host there are %d chains", len(none.Chains))
@@ -162,13 +163,13 @@ func TestTable(t *testing.T) {
 		if err := table.Validate(); err != nil {
 			t.Errorf("%s: %v", c.file, err)
 		}
-		golden(t, c.file, table.Listing())
+		golden(t, c.file, model.Listing(table))
 		guard := n.Guard()
 		if err := guard.Validate(); err != nil {
 			t.Errorf("the guard of %s: %v", c.file, err)
 		}
 		if c.file == "testdata/exclusive.txt" {
-			golden(t, "testdata/guard.txt", guard.Listing())
+			golden(t, "testdata/guard.txt", model.Listing(guard))
 		}
 	}
 }
@@ -186,7 +187,7 @@ func TestANodesTunnelPacketsAreNoCallsOfAVIP(t *testing.T) {
 		if err := table.Validate(); err != nil {
 			t.Error(err)
 		}
-		isCaller := strings.Count(table.Listing(), "at-port-from-") > 1
+		isCaller := strings.Count(model.Listing(table), "at-port-from-") > 1
 		if isPeer := slices.Contains(table.Sets[0].Addrs, p.Peers[0]); isPeer != ofNode || isCaller == ofNode {
 			t.Errorf("with OfNode %t, the address is a peer: %t, and a caller: %t", ofNode, isPeer, isCaller)
 		}

@@ -21,23 +21,6 @@ type Checked struct {
 	Objects  int               // how many objects of our kinds were read
 }
 
-// Check reads files and directories once, and finds everything that is wrong with the objects in them, alone and in
-// combination. Of other software's objects it checks only the pod templates.
-//
-// How strict Check is depends on the directory. One that directly contains a file with a Node is taken for a --source directory,
-// from which agents and gateways read the whole cluster state. It is checked as they would check it.
-//
-// Other manifests are often only part of a cluster's state, so Check is more lenient:
-//
-//   - A missing Node, Namespace or ready pod is reported only if the files have at least one of that kind.
-//   - A missing route is reported only if the files have a route, or if a Pod object names it, rather than a pod template.
-//   - The same object in two directories is not a duplicate, because each directory may be for another cluster.
-//
-// resolve returns the addresses of a route's hostname. If it is nil, no hostnames are resolved.
-func Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.Addr, error)) (Checked, error) {
-	return Gateways{}.Check(paths, stdin, resolve)
-}
-
 // Gateways is what is known of the gateways that the manifests are for.
 type Gateways struct {
 	VIPs   []netip.Addr   // nil if they are not known
@@ -52,7 +35,19 @@ type Gateways struct {
 	TunnelPort, NamesPort uint16
 }
 
-// Check is like the function Check, and also compares the routes with the gateways.
+// Check reads files and directories once, and finds everything that is wrong with the objects in them, alone and in
+// combination. Of other software's objects it checks only the pod templates. It also compares the routes with the gateways.
+//
+// How strict Check is depends on the directory. One that directly contains a file with a Node is taken for a --source directory,
+// from which agents and gateways read the whole cluster state. It is checked as they would check it.
+//
+// Other manifests are often only part of a cluster's state, so Check is more lenient:
+//
+//   - A missing Node, Namespace or ready pod is reported only if the files have at least one of that kind.
+//   - A missing route is reported only if the files have a route, or if a Pod object names it, rather than a pod template.
+//   - The same object in two directories is not a duplicate, because each directory may be for another cluster.
+//
+// resolve returns the addresses of a route's hostname. If it is nil, no hostnames are resolved.
 func (g Gateways) Check(paths []string, stdin io.Reader, resolve func(name string) ([]netip.Addr, error)) (Checked, error) {
 	r, err := load(paths, stdin)
 	if err != nil {

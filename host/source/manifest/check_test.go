@@ -153,3 +153,6 @@ func FuzzParse(f *testing.F) {
 		s.snapshot()
 	})
 }
+
+// Check checks manifests without knowing their gateways.
+var Check = Gateways{}.Check

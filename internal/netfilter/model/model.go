@@ -1,5 +1,6 @@
 // Package model follows the first packet of a connection through a netfilter.Table, for tests. It knows only the matches that
-// such a packet can meet, and panics at any other, so that a test cannot overlook a rule.
+// such a packet can meet, and panics at any other, so that a test cannot overlook a rule. It also lists a table for
+// golden files.
 package model
 
 import (

@@ -40,15 +40,6 @@ func sortElements(list []element) elements {
 	return kept
 }
 
-// find returns the datum of a key.
-func (e elements) find(k key) (data string, found bool) {
-	i, found := slices.BinarySearchFunc(e, k, func(e element, k key) int { return e.compare(k) })
-	if !found {
-		return "", false
-	}
-	return e[i].data, true
-}
-
 // diff returns the elements that are only in have, and those that are only in e. A key whose datum differs is in both.
 func (e elements) diff(have elements) (gone, added elements) {
 	for len(e) > 0 && len(have) > 0 {

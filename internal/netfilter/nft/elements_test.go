@@ -71,3 +71,12 @@ func TestElementsAreWhatAMapWouldBe(t *testing.T) {
 		}
 	})
 }
+
+// find returns the datum of a key.
+func (e elements) find(k key) (data string, found bool) {
+	i, found := slices.BinarySearchFunc(e, k, func(e element, k key) int { return e.compare(k) })
+	if !found {
+		return "", false
+	}
+	return e[i].data, true
+}

@@ -203,7 +203,7 @@ func TestNumbersStay(t *testing.T) {
 	}
 	apply := func(sources map[netip.Addr]int, classes ...[]nf.Target) elements {
 		t.Helper()
-		err := a.Apply(ctx, nf.Table{Name: "sally_class", Classifiers: []nf.Classifier{{Name: "routes", Sources: nf.SourcesOf(sources), Classes: classes}},
+		err := a.Apply(ctx, nf.Table{Name: "sally_class", Classifiers: []nf.Classifier{{Name: "routes", Sources: SourcesOf(sources), Classes: classes}},
 			Chains: []nf.Chain{{Name: "steer", Hook: nf.PreroutingMangle, Rules: []nf.Rule{{Action: nf.Classify{By: "routes"}}}}}})
 		if err != nil {
 			t.Fatal(err)
@@ -314,4 +314,14 @@ func TestApplyFromAnywhere(t *testing.T) {
 			t.Fatalf("walked to:\n%s\nmade at once:\n%s", got, want)
 		}
 	})
+}
+
+// SourcesOf returns the addresses and their classes as a sorted list.
+func SourcesOf(classes map[netip.Addr]int) []nf.Source {
+	sources := make([]nf.Source, 0, len(classes))
+	for addr, class := range classes {
+		sources = append(sources, nf.Source{Addr: addr, Class: class})
+	}
+	slices.SortFunc(sources, func(a, b nf.Source) int { return a.Addr.Compare(b.Addr) })
+	return sources
 }

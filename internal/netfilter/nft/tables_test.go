@@ -4,6 +4,7 @@ import (
 	"net/netip"
 
 	nf "github.com/sallyport/sallyport/internal/netfilter"
+	"github.com/sallyport/sallyport/internal/netfilter/nft"
 )
 
 const tableName = "sally_test"
@@ -37,7 +38,7 @@ func steering(sources map[string]int, classes ...[]nf.Target) nf.Table {
 	for a, class := range sources {
 		of[netip.MustParseAddr(a)] = class
 	}
-	c := nf.Classifier{Name: "routes", Sources: nf.SourcesOf(of), Classes: classes}
+	c := nf.Classifier{Name: "routes", Sources: nft.SourcesOf(of), Classes: classes}
 	b, cc := masked(markB), masked(markC)
 	way := func(name, counter string, m nf.Masked) nf.Chain {
 		return nf.Chain{Name: name, Rules: []nf.Rule{
