@@ -32,7 +32,7 @@ func TestIdleConnectionsAreNotDumpedAgain(t *testing.T) {
 	expect := func(when string, want bool) {
 		t.Helper()
 		dumped = false
-		refresher.mustDump = true // too many to remember
+		refresher.watched.SetIncomplete() // too many to remember
 		if refresher.RefreshOnce(false); dumped != want {
 			t.Errorf("%s, the pass dumps: %t", when, dumped)
 		}

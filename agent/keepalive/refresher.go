@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync"
 	"time"
 
@@ -39,16 +37,19 @@ type TimeoutRefresher struct {
 	log            *slog.Logger
 	firstSweepDone chan struct{} // closed after the first sweep
 
-	mu       sync.Mutex
-	marks    []uint32                 // the VIPs' ct marks; nil before the first sweep
-	tuples   map[conntrack.Tuple]bool // the connections that the next pass refreshes
-	mustDump bool                     // tuples may lack connections, so the next pass dumps the table
-	lull     conntrack.Lull           // since the last dump
+	watched conntrack.Watchlist // the connections that the next pass refreshes
+
+	mu    sync.Mutex
+	marks []uint32       // the VIPs' ct marks; nil before the first sweep
+	lull  conntrack.Lull // since the last dump
 }
 
 // NewTimeoutRefresher returns a TimeoutRefresher for the connections with the marks in the mask.
 func NewTimeoutRefresher(mask uint32, markOf ctmark.Reader, log *slog.Logger) *TimeoutRefresher {
-	return &TimeoutRefresher{mask: mask, markOf: markOf, log: log, firstSweepDone: make(chan struct{}), tuples: map[conntrack.Tuple]bool{}}
+	return &TimeoutRefresher{
+		mask: mask, markOf: markOf, log: log, firstSweepDone: make(chan struct{}),
+		watched: conntrack.Watchlist{Limit: maxRefreshed},
+	}
 }
 
 // Follow records the marks of the VIPs. Call it after each sweep. The first call lets Run begin.
@@ -65,15 +66,7 @@ func (t *TimeoutRefresher) Follow(policyRoutes []tunnel.PolicyRoute) {
 }
 
 // Add has a connection refreshed for as long as it is established. The tuple may be that of either direction.
-func (t *TimeoutRefresher) Add(tuple conntrack.Tuple) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if len(t.tuples) < maxRefreshed {
-		t.tuples[tuple] = true
-	} else {
-		t.mustDump = true
-	}
-}
+func (t *TimeoutRefresher) Add(tuple conntrack.Tuple) { t.watched.Add(tuple) }
 
 // Observe adds the entry's connection to the next pass if the entry may expire early.
 func (t *TimeoutRefresher) Observe(e *conntrack.Entry) {
@@ -104,38 +97,30 @@ func (t *TimeoutRefresher) RefreshOnce(beforeExit bool) time.Duration {
 	}
 	if err != nil {
 		t.log.Warn("idle connections may expire early", "error", err)
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		t.mustDump = true
+		t.watched.SetIncomplete()
 	}
 	return next
 }
 
-func (t *TimeoutRefresher) refresh(timeouts conntrack.Timeouts, beforeExit bool) (err error) {
+func (t *TimeoutRefresher) refresh(timeouts conntrack.Timeouts, beforeExit bool) error {
 	var packets uint64
 	counted := false
 	if t.Packets != nil {
 		packets, counted = t.Packets()
 	}
 	t.mu.Lock()
-	if t.mustDump && counted && t.lull.Lasts(packets) {
+	if t.watched.Incomplete() && counted && t.lull.Lasts(packets) {
 		t.mu.Unlock()
 		return nil
 	}
 	t.lull = conntrack.Lull{}
 	refresh := conntrack.Refresh{Timeouts: timeouts, Mask: t.mask, Marks: t.marks, BeforeExit: beforeExit}
-	tuples := t.tuples
-	mustDump := t.mustDump
-	t.tuples = map[conntrack.Tuple]bool{}
-	t.mustDump = false
 	t.mu.Unlock()
+	mustDump, err := t.watched.Visit(func(e *conntrack.Entry) bool {
+		refresh.See(e)
+		return e.TCPState == conntrack.TCPEstablished
+	})
 	if !mustDump {
-		err = conntrack.LookUp(slices.Collect(maps.Keys(tuples)), func(e *conntrack.Entry) {
-			refresh.See(e)
-			if e.TCPState == conntrack.TCPEstablished {
-				t.Add(e.Original)
-			}
-		})
 		return errors.Join(err, refresh.Finish())
 	}
 	lull := timeouts.BeginLull(packets)

@@ -32,10 +32,10 @@ func TestKnownConnectionsAreTendedAgainAndAgain(t *testing.T) {
 		must(conntrack.Update(conntrack.Entry{Original: o, Timeout: 200 * time.Second}))
 		switch pass {
 		case 2: // too many to remember
-			clear(timeoutRefresher.tuples)
-			timeoutRefresher.mustDump = true
+			timeoutRefresher.watched = conntrack.Watchlist{}
+			timeoutRefresher.watched.SetIncomplete()
 		case 4: // only the leak search's sample shows it
-			clear(timeoutRefresher.tuples)
+			timeoutRefresher.watched = conntrack.Watchlist{}
 			must(conntrack.LookUp([]conntrack.Tuple{o}, timeoutRefresher.Observe))
 		}
 		timeoutRefresher.RefreshOnce(false)
@@ -46,7 +46,7 @@ func TestKnownConnectionsAreTendedAgainAndAgain(t *testing.T) {
 		}
 	}
 	must(conntrack.Delete(e))
-	if timeoutRefresher.RefreshOnce(false); len(timeoutRefresher.tuples) > 0 {
+	if timeoutRefresher.RefreshOnce(false); timeoutRefresher.watched.Len() > 0 {
 		t.Error("a connection that is gone is still tended")
 	}
 }

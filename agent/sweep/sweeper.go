@@ -134,7 +134,7 @@ func (s *Sweeper) Sweep(v View) error {
 	var unansweredConnects, toRecover []conntrack.Tuple
 	scope.Stale = func(e *conntrack.Entry) bool {
 		if verdict.DependsOnHolderEntry(c, e) {
-			s.watched.add(e.Original)
+			s.watched.Add(e.Original)
 		}
 		switch f := verdict.Of(c, e); {
 		case f == verdict.Keep:

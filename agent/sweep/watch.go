@@ -2,7 +2,6 @@ package sweep
 
 import (
 	"context"
-	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -26,40 +25,34 @@ const (
 // The node must poll the holder for that loss. Nothing reports it, and the node's own entry does not expire, because the pod
 // keeps sending.
 type watched struct {
-	tuples map[conntrack.Tuple]bool
-	due    time.Time // of the next poll; zero if none is scheduled
-}
-
-func (w *watched) add(tuple conntrack.Tuple) {
-	if w.tuples == nil {
-		w.tuples = map[conntrack.Tuple]bool{}
-	}
-	w.tuples[tuple] = true
+	conntrack.Watchlist
+	due time.Time // of the next poll; zero if none is scheduled
 }
 
 // pollHolders asks the holders about the watched connections, if a poll is due. It also stops watching the connections that have
 // ended, or no longer depend on the holder's entry.
 func (s *Sweeper) pollHolders() error {
 	c, w := &s.change, &s.watched // c has the current plan, and each VIP's ct mark
-	if len(w.tuples) == 0 || time.Now().Before(w.due) {
+	if w.Len() == 0 || time.Now().Before(w.due) {
 		return nil
 	}
 	if !w.due.IsZero() { // the first call only schedules a poll
-		var stillWatched watched
 		byVIP := map[netip.Addr][]conntrack.Entry{}
-		if err := conntrack.LookUp(slices.Collect(maps.Keys(w.tuples)), func(e *conntrack.Entry) {
-			if verdict.DependsOnHolderEntry(c, e) {
-				stillWatched.add(e.Original)
+		if _, err := w.Visit(func(e *conntrack.Entry) bool { // the list has no limit, so it needs no dump
+			depends := verdict.DependsOnHolderEntry(c, e)
+			if depends {
 				vip := c.PolicyRoutes[c.MarkOf(e)].VIP // the entry's ct mark identifies its VIP
 				byVIP[vip] = append(byVIP[vip], *e)
 			}
+			return depends
 		}); err != nil {
 			return err
 		}
 		for vip, entries := range byVIP {
 			go s.askTwice(vip, entries)
 		}
-		if *w = stillWatched; len(w.tuples) == 0 {
+		if w.Len() == 0 {
+			w.due = time.Time{}
 			return nil
 		}
 	}
@@ -73,11 +66,11 @@ func (s *Sweeper) pollHolders() error {
 func (s *Sweeper) askTwice(vip netip.Addr, entries []conntrack.Entry) {
 	ctx, cancel := context.WithTimeout(context.Background(), watchEvery)
 	defer cancel()
-	var missingAtFirst watched
+	missingAtFirst := map[conntrack.Tuple]bool{}
 	for _, tuple := range s.cfg.MissingAtHolder(ctx, vip, entries) {
-		missingAtFirst.add(tuple)
+		missingAtFirst[tuple] = true
 	}
-	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !missingAtFirst.tuples[e.Original] })
+	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !missingAtFirst[e.Original] })
 	if len(entries) == 0 || !reconcile.Pause(ctx, askAgainAfter) {
 		return
 	}

@@ -28,12 +28,12 @@ func (s *suspects) checkSample() {
 	clear(s.sample)
 	err := conntrack.LookUp(sample, func(e *conntrack.Entry) {
 		if s.markOf(e) == 0 {
-			s.mustDumpAll.Store(true)
+			s.watched.SetIncomplete()
 		} else {
 			s.observe(e)
 		}
 	})
 	if err != nil {
-		s.mustDumpAll.Store(true)
+		s.watched.SetIncomplete()
 	}
 }

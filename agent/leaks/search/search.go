@@ -87,7 +87,7 @@ func New(cfg Config) *Searcher {
 // connections that the view's rules must spare. Only the apply may call it.
 func (l *Searcher) Expect(v leaks.View) steer.Grace {
 	if readAll := l.Detector.Expect(v, time.Now()); readAll {
-		l.suspects.mustDumpAll.Store(true)
+		l.suspects.watched.SetIncomplete()
 	}
 	if err := l.suspects.subscribe(v.Plan.PodAddrs()); err != nil {
 		l.log.Warn("leak detection dumps the conntrack table, because it gets no events", "error", err)
@@ -124,7 +124,7 @@ func sparedSites() (addrs []netip.Addr) {
 // SetApplied records whether the rules are in the kernel. If they are not, no sweep may follow, so the next search dumps.
 func (l *Searcher) SetApplied(applied bool) {
 	if l.Detector.SetApplied(applied, time.Now()); !applied {
-		l.suspects.mustDumpAll.Store(true)
+		l.suspects.watched.SetIncomplete()
 	}
 }
 

@@ -30,13 +30,14 @@ type suspects struct {
 	observers        []func(*conntrack.Entry)
 	index            conntrack.Index // finds a pod's entries without a dump of the whole table
 	hasPods          atomic.Bool     // the plan selects a pod
-	mustDumpAll      atomic.Bool     // the next search must dump the entries of all selected pods
 
 	mu         sync.Mutex // guards newEntries
 	newEntries conntrack.SourceWatcher
 
-	judged   map[uint32]conntrack.Entry // the suspects that the last search found, by conntrack ID
-	unjudged map[uint32]conntrack.Entry // the suspects that have been seen since
+	// watched has the suspects that the last search found, and those in unjudged. If it is incomplete, the next search dumps the
+	// entries of all selected pods.
+	watched  conntrack.Watchlist
+	unjudged map[uint32]conntrack.Entry // the suspects that have been seen since the last search, by conntrack ID
 	sample   map[conntrack.Tuple]bool   // some connections that have the agent's ct mark
 }
 
@@ -71,8 +72,9 @@ func (s *suspects) isSuspect() func(*conntrack.Entry) bool {
 func (s *suspects) remember(e *conntrack.Entry) {
 	if len(s.unjudged) < mostSuspects {
 		s.unjudged[e.ID()] = *e
+		s.watched.Add(e.Original)
 	} else {
-		s.mustDumpAll.Store(true)
+		s.watched.SetIncomplete()
 	}
 }
 
@@ -87,7 +89,7 @@ func (s *suspects) drain() {
 		}
 	})
 	if !complete || s.eventsUnreliable() {
-		s.mustDumpAll.Store(true)
+		s.watched.SetIncomplete()
 	}
 }
 
@@ -116,12 +118,12 @@ func (s *suspects) read(sweepScope sweep.Scope) (present, gone []conntrack.Entry
 			found[e.ID()] = *e
 		}
 	}
-	var tuples []conntrack.Tuple
-	for _, e := range slices.AppendSeq(slices.Collect(maps.Values(s.judged)), maps.Values(s.unjudged)) {
-		tuples = append(tuples, e.Original)
-	}
 	podsToDump := sweepScope.Pods
-	if s.mustDumpAll.Swap(false) || conntrack.LookUp(tuples, keepIfSuspect) != nil {
+	mustDump, err := s.watched.Visit(func(e *conntrack.Entry) bool {
+		keepIfSuspect(e)
+		return false // the suspects are added again below, with those of the dump
+	})
+	if mustDump || err != nil {
 		podsToDump = slices.Concat(podsToDump, s.detector.Selected())
 	}
 	// visit gets each dumped entry, and returns true to have Forget delete it. Other zones than 0 are not the agent's.
@@ -144,7 +146,7 @@ func (s *suspects) read(sweepScope sweep.Scope) (present, gone []conntrack.Entry
 		_, err = s.index.Forget(podsToDump, visit)
 	}
 	if err != nil {
-		s.mustDumpAll.Store(true)
+		s.watched.SetIncomplete()
 		return nil, nil, err
 	}
 	for id, e := range s.unjudged {
@@ -153,9 +155,12 @@ func (s *suspects) read(sweepScope sweep.Scope) (present, gone []conntrack.Entry
 		}
 	}
 	clear(s.unjudged)
-	if s.judged = found; len(found) > mostSuspects {
-		s.judged = nil
-		s.mustDumpAll.Store(true)
+	if len(found) > mostSuspects {
+		s.watched.SetIncomplete()
+	} else {
+		for _, e := range found {
+			s.watched.Add(e.Original)
+		}
 	}
 	return slices.Collect(maps.Values(found)), gone, nil
 }

@@ -140,7 +140,7 @@ func TestAConnectionFromBeforeItsDestinationNeverBecomesALeak(t *testing.T) {
 	if present, _, err := n.suspects.read(sweep.Scope{}); err != nil || len(present) != 1 {
 		t.Errorf("the next search gets %d suspects, so the verdict is forgotten: %v", len(present), err)
 	}
-	n.suspects.mustDumpAll.Store(true)
+	n.suspects.watched.SetIncomplete()
 	n.finds("a later dump", 0, 1)
 }
 
