@@ -57,7 +57,8 @@ func hairpinEnded(before, now []cluster.PlannedCallback, e *conntrack.Entry) boo
 	vipPort, endpoint := netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
 	// These name the Service that the pod may reach at this port; "" means none.
 	serviceBefore, serviceNow := cluster.ServiceFor(before, protocol, o.Src, vipPort), cluster.ServiceFor(now, protocol, o.Src, vipPort)
-	// The connection has ended if the pod has lost the Service that it reached, or if it is a UDP flow to a former endpoint.
+	lostService := serviceBefore != "" && serviceBefore != serviceNow
+	lostEndpoint := serviceNow != "" && protocol == cluster.UDP && !cluster.IsEndpoint(now, protocol, vipPort, endpoint)
 	// Entries in other conntrack zones than 0, such as that of a gateway on this host, are not hairpin connections.
-	return e.Zone == 0 && (serviceBefore != "" && serviceBefore != serviceNow || serviceNow != "" && protocol == cluster.UDP && !cluster.IsEndpoint(now, protocol, vipPort, endpoint))
+	return e.Zone == 0 && (lostService || lostEndpoint)
 }

@@ -18,12 +18,14 @@ func (a *Agent) want(run *applyRun, family inet.Family) (*apply.Wanted, []cluste
 	// A family is unused, and needs no tunnel, in two cases:
 	//   - It is IPv6, and no route, VIP or CNI needs IPv6.
 	//   - The node has neither an address nor a selected pod in the family.
-	needsNoIPv6 := family == inet.IPv6 && !run.rulesPlan.UsesFamily(inet.IPv6) && len(node.VIPs) == 0 && !a.dataPlane.NeedsIPv6(run.snap, run.local.Pods)
+	steersIPv6 := run.rulesPlan.UsesFamily(inet.IPv6) || len(node.VIPs) != 0
+	needsNoIPv6 := family == inet.IPv6 && !steersIPv6 && !a.dataPlane.NeedsIPv6(run.snap, run.local.Pods)
 	unused := needsNoIPv6 || (!tunnelEndpoint.IsValid() && len(node.Plan.Pods) == 0)
 	// An unused family needs no table either, unless it must hold packets back. Pods may have addresses of this family even if the
 	// Node has none.
 	mayHavePods := len(node.Pods.Ranges)+len(node.Pods.Known) > 0
-	if unused && len(node.Holds) == 0 && (!mayHavePods || !run.rulesPlan.UsesFamily(family)) {
+	mayNeedRules := mayHavePods && run.rulesPlan.UsesFamily(family)
+	if unused && len(node.Holds) == 0 && !mayNeedRules {
 		return nil, nil
 	}
 	hairpin := node.Plan.Hairpin(run.snap, a.cfg.NodeName, node.Pods) // the Services at VIPs that this node's pods may use

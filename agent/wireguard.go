@@ -39,7 +39,11 @@ func isUnencrypted(nodeIP, to netip.Addr) bool {
 	}
 	// If the route leads to one of Sallyport's own devices, this node holds the VIP, and the packets stay on the node. A tuntap
 	// device may be WireGuard in user space.
-	return link != nil && !tunnel.IsDeviceName(link.Attrs().Name) && link.Type() != "wireguard" && link.Type() != "tuntap"
+	if link == nil {
+		return false
+	}
+	mayBeWireGuard := link.Type() == "wireguard" || link.Type() == "tuntap"
+	return !tunnel.IsDeviceName(link.Attrs().Name) && !mayBeWireGuard
 }
 
 // linkTo returns the interface of the route to an address, or nil. For a local address, that is the interface that has it.

@@ -16,8 +16,10 @@ type Arrival struct {
 // Valid reports whether the arrival names a pod and at most one address of each family.
 func (a Arrival) Valid() bool {
 	unusable := func(addr netip.Addr) bool { return !addr.IsGlobalUnicast() || addr.Is4In6() || addr.Zone() != "" }
-	return a.UID != "" && len(a.UID) <= 64 && !slices.ContainsFunc(a.Addrs, unusable) &&
-		(len(a.Addrs) == 1 || len(a.Addrs) == 2 && a.Addrs[0].Is4() != a.Addrs[1].Is4())
+	hasUID := a.UID != "" && len(a.UID) <= 64
+	oneOfEach := len(a.Addrs) == 2 && a.Addrs[0].Is4() != a.Addrs[1].Is4()
+	hasOneOrBoth := len(a.Addrs) == 1 || oneOfEach
+	return hasUID && !slices.ContainsFunc(a.Addrs, unusable) && hasOneOrBoth
 }
 
 // ArrivalState is the result of checking an Arrival against the pods in the view, which is the cached cluster state.

@@ -59,7 +59,8 @@ func matched(PlannedRoute) uint32 { return Matched }
 
 // StandsForARoute reports whether the hold has just the packets that a route would steer, if the node had that route or pod.
 func (h Hold) StandsForARoute() bool {
-	return !h.IfMasqueraded && (h.Kind == HoldDeleted || h.Kind == HoldEvicted || h.Kind == HoldUnknown)
+	lacksRouteOrPod := h.Kind == HoldDeleted || h.Kind == HoldEvicted || h.Kind == HoldUnknown
+	return !h.IfMasqueraded && lacksRouteOrPod
 }
 
 // NodeView is what decides one node's holds in one address family.

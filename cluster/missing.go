@@ -7,7 +7,7 @@ import "slices"
 
 // Empty reports whether the source has no objects at all. No real cluster looks like that, but an unmounted directory does.
 func (s Snapshot) Empty() bool {
-	return len(s.Routes) == 0 && len(s.Pods) == 0 && len(s.Namespaces) == 0 && len(s.Nodes) == 0
+	return len(s.Routes)+len(s.Pods)+len(s.Namespaces)+len(s.Nodes) == 0
 }
 
 // Incomplete reports whether the source could not read everything. A missing object may then be in a file that was not

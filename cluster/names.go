@@ -40,7 +40,8 @@ func HostMatches(host, name string) bool {
 	}
 	labels, under := strings.CutSuffix(name, domain)
 	labels, whole := strings.CutSuffix(labels, ".")
-	return under && whole && labels != "" && (depth == AnyLabels || !strings.Contains(labels, "."))
+	hasLabels := under && whole && labels != ""
+	return hasLabels && (depth == AnyLabels || !strings.Contains(labels, "."))
 }
 
 // Hosts returns the hostnames of all routes, sorted and without duplicates.

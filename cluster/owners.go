@@ -116,8 +116,9 @@ func (s Owners) AddMissing(former Owners) {
 }
 
 func sameOwnership(a, b *Pod) bool {
-	return a.Name == b.Name && a.UID == b.UID && a.Namespace == b.Namespace && a.Ended == b.Ended && a.HostNetwork == b.HostNetwork &&
-		a.Terminating == b.Terminating && slices.Equal(a.Addrs, b.Addrs)
+	samePod := a.Name == b.Name && a.UID == b.UID && a.Namespace == b.Namespace
+	sameState := a.Ended == b.Ended && a.HostNetwork == b.HostNetwork && a.Terminating == b.Terminating
+	return samePod && sameState && slices.Equal(a.Addrs, b.Addrs)
 }
 
 // AddrsOf returns the addresses of the pods that run on the pod network, unsorted.

@@ -136,7 +136,8 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, podsAreCurrent bo
 				// To regain the address, the pod must come from the API server and must not be terminating. NodeNetwork must
 				// also show the address (seen), except where it may never do so: after a boot (loss.link is zero), or for a
 				// Learned link.
-				if (seen || loss.link == PodLink{} || loss.link.Learned) && podsAreCurrent && !p.Terminating {
+				isShownIfPossible := seen || loss.link == PodLink{} || loss.link.Learned
+				if isShownIfPossible && podsAreCurrent && !p.Terminating {
 					left := after - now.Sub(loss.since)
 					if left <= 0 {
 						link, hasLink, loss = currentLink, seen, nil
@@ -147,7 +148,8 @@ func (t *OwnerTracker) Update(pods []Pod, network NodeNetwork, podsAreCurrent bo
 			case hasLink && !network.mayStillUse(addr, link): // the pod's interface or route has just disappeared
 				loss = &lostAddr{link: link, other: currentLink, since: now}
 				out.Lost = append(out.Lost, podIP)
-				if seen && podsAreCurrent && !p.Terminating && (out.RecheckIn == 0 || RegainAfter < out.RecheckIn) {
+				mayRegain := seen && podsAreCurrent && !p.Terminating
+				if mayRegain && (out.RecheckIn == 0 || RegainAfter < out.RecheckIn) {
 					out.RecheckIn = RegainAfter
 				}
 			case !hasLink && fromBeforeBoot:

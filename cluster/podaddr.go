@@ -50,8 +50,9 @@ func newNonPodAddrs(nodes map[string]*Node, vips, configuredVIPs []netip.Addr) n
 
 // describe returns why an address cannot be a pod's, for a message, or "" if it can be.
 func (f nonPodAddrs) describe(a netip.Addr) string {
+	isNoUnicast := a.IsUnspecified() || a.IsMulticast()
 	switch {
-	case a.IsLoopback() || a.IsUnspecified() || a.IsMulticast() || a.IsLinkLocalUnicast():
+	case a.IsLoopback() || isNoUnicast || a.IsLinkLocalUnicast():
 		return "not an address of a pod network"
 	case f[a] == "":
 		return ""

@@ -98,9 +98,13 @@ func (c *PodFilter) Needs(p *Pod) bool {
 	//   - it has a Problem: its annotation names an unusable route, has a misspelt key, or is written as a label,
 	//   - it is on this node, and so may connect to a VIP for which a route allows inbound connections, or
 	//   - a podSelector matches it, but its Namespace is unknown.
-	return len(class.all) > 0 || len(class.unusable) > 0 || p.MisspeltKey != "" || p.Labels[annotation] != "" ||
-		(c.callbacks && p.Node == c.node) ||
-		(!c.sel.namespace(p.Namespace).known && len(c.sel.matchedRoutes[c.sel.podMatchIndex(p.Labels)]) > 0)
+	hasRoutes := len(class.all) > 0 || len(class.unusable) > 0
+	hasMistake := p.MisspeltKey != "" || p.Labels[annotation] != ""
+	mayCallVIP := c.callbacks && p.Node == c.node
+	if hasRoutes || hasMistake || mayCallVIP {
+		return true
+	}
+	return !c.sel.namespace(p.Namespace).known && len(c.sel.matchedRoutes[c.sel.podMatchIndex(p.Labels)]) > 0
 }
 
 // Facts calls found for each Fact that the pod shows, with the address that shows it, if any.

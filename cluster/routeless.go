@@ -34,7 +34,7 @@ func RoutelessPods(pods []Pod, buildProblems []Problem) (routeless []*Pod) {
 	// hasBadAnnotation has the pods and namespaces whose annotation cannot be used.
 	hasBadAnnotation := map[Object]bool{}
 	for _, p := range buildProblems {
-		if p.Reason == UnknownRoute || p.Reason == NotAllowed || p.Reason == UnknownNamespace || p.Reason == UnknownAnnotation {
+		if slices.Contains([]Reason{UnknownRoute, NotAllowed, UnknownNamespace, UnknownAnnotation}, p.Reason) {
 			hasBadAnnotation[p.Object] = true
 		}
 	}

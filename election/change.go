@@ -45,7 +45,8 @@ func (m *Machine) change() Change {
 // sender has no vote.
 func (m *Machine) Involves(c Change) bool {
 	own := m.members.voterDigests
-	return m.members.seatsFixed && c.To != 0 && (c.From == own.To || c.To == own.To || c.To == own.From)
+	sharesVoters := c.From == own.To || c.To == own.To || c.To == own.From
+	return m.members.seatsFixed && c.To != 0 && sharesVoters
 }
 
 // voterCountFits reports whether the sender's configuration is compatible with this member's. If the sender is changing its

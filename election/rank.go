@@ -34,7 +34,11 @@ func (m *Machine) firstChoice(vip string) string {
 		choice = ""
 		for _, id := range m.members.seats { // the voting members, sorted
 			// Among the live members that may hold c.vip, choose the one with the fewest VIPs so far. The rank breaks a tie.
-			if m.isLive(id) && m.selection.Admits(c.vip, id) && (choice == "" || vipCount[id] < vipCount[choice] || vipCount[id] == vipCount[choice] && ranksBefore(c.vip, id, choice)) {
+			if !m.isLive(id) || !m.selection.Admits(c.vip, id) {
+				continue
+			}
+			winsTie := vipCount[id] == vipCount[choice] && ranksBefore(c.vip, id, choice)
+			if choice == "" || vipCount[id] < vipCount[choice] || winsTie {
 				choice = id
 			}
 		}

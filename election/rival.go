@@ -57,7 +57,8 @@ func (m *Machine) hasOtherVoters(id string) bool {
 	}
 	// Otherwise compare the two lists. That is possible only if the configuration names the voters (seatsFixed), the member has
 	// reported as many, and no change is under way.
-	return ms.seatsFixed && len(p.voters) == len(ms.seats) && len(m.cfg.PreviousVoters) == 0 && !slices.Equal(p.voters, ms.seats)
+	canCompare := ms.seatsFixed && len(p.voters) == len(ms.seats) && len(m.cfg.PreviousVoters) == 0
+	return canCompare && !slices.Equal(p.voters, ms.seats)
 }
 
 // watchRivals looks in a message for signs of a second holder: its heartbeat, its Release or its objection. otherVoters is true

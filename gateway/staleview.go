@@ -40,7 +40,9 @@ func (s *staleView) observe(now time.Time, problems []cluster.Problem) {
 // for a standby.
 func (s *staleView) fault(now time.Time, holds bool) cluster.Faults {
 	// A holder reports the fault once it has lasted long enough. A standby reports it at once, and for a while after its end.
-	if holds && s.present && now.Sub(s.began) >= holderWaitsFor || !holds && now.Sub(s.lastSeen) < standbyReportsFor {
+	holderReports := holds && s.present && now.Sub(s.began) >= holderWaitsFor
+	standbyReports := !holds && now.Sub(s.lastSeen) < standbyReportsFor
+	if holderReports || standbyReports {
 		return cluster.StaleView
 	}
 	return 0

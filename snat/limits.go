@@ -43,7 +43,8 @@ func (u Usage) Limits(plan cluster.Plan) (all []Restriction, untilRecount int) {
 	entries, connecting := map[Restriction]int{}, map[Restriction]int{}
 	u.each(plan, func(pod Pod, c Connection, n int) {
 		// A Brief flow, such as a DNS lookup, does not count, because its conntrack entry outlives its socket.
-		if r, has := limitOfRoute[c.Route]; has && !c.Closed && !c.Brief && !c.To.isICMP() && pod != (Pod{}) {
+		counts := !c.Closed && !c.Brief && !c.To.isICMP()
+		if r, has := limitOfRoute[c.Route]; has && counts && pod != (Pod{}) {
 			r.Pod = pod
 			entries[r] += n
 			if c.Connecting {

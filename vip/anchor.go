@@ -49,7 +49,10 @@ func resolveAnchor(v VIP, nodeIP netip.Addr, ifaces []Interface) (VIP, error) {
 	var uplink Interface
 	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
-			if a := p.Addr(); within(a) && a != nodeIP && (v.Uplink == "" || v.Uplink == i.Name) && !slices.Contains(found, a) {
+			a := p.Addr()
+			isCandidate := within(a) && a != nodeIP
+			isOnUplink := v.Uplink == "" || v.Uplink == i.Name
+			if isCandidate && isOnUplink && !slices.Contains(found, a) {
 				found, uplink = append(found, a), i
 			}
 		}

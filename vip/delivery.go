@@ -189,7 +189,8 @@ func (d *Delivery) Done(now time.Duration, answer Answer, output string) {
 		delete(d.failures, verb)
 	}
 	// Unsafe ends eligibility. A check that answers Yes or Elsewhere grants it. Any other result leaves it as it is.
-	d.eligible = answer != Unsafe && (d.eligible || verb == Check && answer != Failed)
+	passesCheck := verb == Check && answer != Failed
+	d.eligible = answer != Unsafe && (d.eligible || passesCheck)
 	if verb == Check && d.checked(now, answer) {
 		d.nextVerb, d.nextDue = Move, now
 		return

@@ -49,7 +49,9 @@ func (d *Delivery) Report(now time.Duration) DeliveryReport {
 	for _, verb := range []Verb{Check, Move} {
 		// A failed move is reported only for ReportFor. A gateway that has become a standby runs no further move, so no success
 		// would ever clear the failure.
-		if f, failed := d.failures[verb]; failed && (verb == Check || now-f.at <= d.times.ReportFor) && !r.Failing {
+		f, failed := d.failures[verb]
+		isCurrent := verb == Check || now-f.at <= d.times.ReportFor
+		if failed && isCurrent && !r.Failing {
 			r.Verb, r.Error, r.Failing = verb, f.output, f.count > 1 || !d.eligible
 		}
 	}

@@ -168,7 +168,8 @@ func (h *NextHopProber) Answered(r Request) {
 	// This answer shows that the next hop works. So each VIP that it has left unanswered gets a strike, unless the next hop was
 	// silent altogether or the path is lossy.
 	for _, other := range nextHop.probes {
-		if other.missed && other.mustBeAnswered && other.From.IsValid() && nextHop.misses < standbyMisses && h.now >= nextHop.lossyUntil {
+		missedForVIP := other.missed && other.mustBeAnswered && other.From.IsValid()
+		if missedForVIP && nextHop.misses < standbyMisses && h.now >= nextHop.lossyUntil {
 			h.strike(other)
 		}
 		other.missed = false
@@ -193,7 +194,8 @@ func (h *NextHopProber) strike(p *probe) {
 	// p is now Refused. A switch port that drops one VIP may drop all 30, and collecting strikes for each would take too long. So
 	// the other held VIPs are Refused too, if they must be answered and have had no answer yet.
 	for _, other := range p.hop.probes {
-		if other == p || (other.From.IsValid() && other.mustBeAnswered && !other.answered && h.canSend(other)) {
+		isUnansweredVIP := other.From.IsValid() && other.mustBeAnswered && !other.answered
+		if other == p || (isUnansweredVIP && h.canSend(other)) {
 			h.refusedUntil[other.Request] = h.now + refusalTicks
 		}
 	}
@@ -238,7 +240,11 @@ func (h *NextHopProber) next() *probe {
 		var best *probe
 		for _, nextHop := range h.hops {
 			for _, p := range nextHop.probes {
-				if wanted(p) && h.canSend(p) && (best == nil || nextHop.askedAt < best.hop.askedAt || (nextHop == best.hop && p.askedOrAnsweredAt < best.askedOrAnsweredAt)) {
+				if !wanted(p) || !h.canSend(p) {
+					continue
+				}
+				waitsLongerAtSameHop := best != nil && nextHop == best.hop && p.askedOrAnsweredAt < best.askedOrAnsweredAt
+				if best == nil || nextHop.askedAt < best.hop.askedAt || waitsLongerAtSameHop {
 					best = p
 				}
 			}
@@ -253,7 +259,8 @@ func (h *NextHopProber) next() *probe {
 // missCounts reports whether a missing reply to the request counts against its next hop, by one of the two rules at Set.
 func (h *NextHopProber) missCounts(p *probe) bool {
 	isHeld := func(other *probe) bool { return other.From.IsValid() && h.holds(other.From) }
-	return p.mustBeAnswered || (p.hop.mustAnswerHolder && !p.hop.everAnswered && slices.ContainsFunc(p.hop.probes, isHeld))
+	owesFirstAnswer := p.hop.mustAnswerHolder && !p.hop.everAnswered
+	return p.mustBeAnswered || (owesFirstAnswer && slices.ContainsFunc(p.hop.probes, isHeld))
 }
 
 // canSend reports whether this host may send from the request's source address now.
@@ -282,12 +289,17 @@ func (h *NextHopProber) Verdict(r Request, holder bool) Verdict {
 // InDoubt reports whether the next hop has left a request unanswered, so that the Verdict may soon not be Answering.
 func (h *NextHopProber) InDoubt(r Request) bool {
 	nextHop := h.hop(r.Hop)
-	return nextHop != nil && (nextHop.misses > 0 || h.refusedUntil[r] > h.now || slices.ContainsFunc(nextHop.probes, func(p *probe) bool { return p.strikes > 0 && h.canSend(p) }))
+	if nextHop == nil {
+		return false
+	}
+	hasStrikes := func(p *probe) bool { return p.strikes > 0 && h.canSend(p) }
+	return nextHop.misses > 0 || h.refusedUntil[r] > h.now || slices.ContainsFunc(nextHop.probes, hasStrikes)
 }
 
 // Undecided reports whether a next hop must answer this host's own address, but has neither answered yet nor missed
 // holderMisses replies.
 func (h *NextHopProber) Undecided(addr netip.Addr) bool {
 	own := h.probe(Request{Hop: addr})
-	return own != nil && own.mustBeAnswered && !own.answered && own.hop.misses < holderMisses
+	awaitsAnswer := own != nil && own.mustBeAnswered && !own.answered
+	return awaitsAnswer && own.hop.misses < holderMisses
 }

@@ -38,8 +38,9 @@ func Resolve(v VIP, ifaces []Interface) (VIP, error) {
 func (v VIP) LacksSubnet(ifaces []Interface) (lacks bool) {
 	for _, i := range ifaces {
 		for _, p := range i.Prefixes {
+			isSubnetOfFamily := !p.IsSingleIP() && p.Addr().IsGlobalUnicast() && p.Addr().Is6() == v.Addr.Is6()
 			switch {
-			case v.Routed || i.Name != v.Interface || p.IsSingleIP() || !p.Addr().IsGlobalUnicast() || p.Addr().Is6() != v.Addr.Is6():
+			case v.Routed || i.Name != v.Interface || !isSubnetOfFamily:
 				// The VIP needs no subnet, or p is no subnet of the VIP's interface and family.
 			case p.Contains(v.Addr):
 				return false
@@ -167,7 +168,8 @@ func (v VIP) CheckGateway(ifaces []Interface, vipAddrs []netip.Addr) error {
 		return wrong("this host's own address on " + ownOn)
 	}
 	// The kernel refuses a global IPv6 router that is on the link of other interfaces only.
-	if v.Gateway.Is6() && v.Gateway.IsGlobalUnicast() && len(routerIfaces) > 0 && !slices.Contains(routerIfaces, v.Outside()) { // net/ipv6/route.c, ip6_route_check_nh_onlink
+	isGlobalIPv6 := v.Gateway.Is6() && v.Gateway.IsGlobalUnicast()
+	if isGlobalIPv6 && len(routerIfaces) > 0 && !slices.Contains(routerIfaces, v.Outside()) { // net/ipv6/route.c, ip6_route_check_nh_onlink
 		return wrong("in the subnet of " + routerIfaces[0])
 	}
 	return nil

@@ -140,11 +140,13 @@ func (c *Marks) Inherit(saved, v View, policyRoutes []tunnel.PolicyRoute, previo
 	formerSenders := map[netip.Addr]bool{}
 	_, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		from := e.Original.Src
-		if e.Zone != 0 || !slices.Contains(m.Values, e.Mark&c.Layout.Mask) || m.IsSender(from) || formerSenders[from] {
+		hasOurMark := e.Zone == 0 && slices.Contains(m.Values, e.Mark&c.Layout.Mask)
+		if !hasOurMark || m.IsSender(from) || formerSenders[from] {
 			return false
 		}
 		leavesCluster := !local[e.Original.Dst] && !isAmong(e.Reply.Src, v.Plan.Peers, internal) && !isAmong(e.Reply.Src, pods, nil)
-		if leavesCluster && e.Reply.Dst == from && !local[from] && isAmong(from, pods, ranges) {
+		isFromPod := func() bool { return !local[from] && isAmong(from, pods, ranges) }
+		if leavesCluster && e.Reply.Dst == from && isFromPod() {
 			formerSenders[from] = true
 		}
 		return false

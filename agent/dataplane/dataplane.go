@@ -170,7 +170,9 @@ func (d *Plane) Apply(ctx context.Context, routes *vxlan.Applier, pods []cluster
 	if d.Catcher != nil {
 		bpfErr = d.Catcher.Apply(d.toCatch, cluster.OwnersOf(pods))
 	}
-	blocking := (d.hasCilium || d.hasCalico) && (d.Catcher == nil || bpfErr != nil)
+	mayBypass := d.hasCilium || d.hasCalico
+	catches := d.Catcher != nil && bpfErr == nil
+	blocking := mayBypass && !catches
 	if !blocking {
 		families = apply.Families{}
 	}

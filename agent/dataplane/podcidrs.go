@@ -46,7 +46,8 @@ func ciliumsOwnCIDRs() (cidrs []netip.Prefix) {
 	}
 	for _, r := range routes {
 		cidr, err := netip.ParsePrefix(r.Dst.String())
-		if err == nil && r.MTU == 0 && cidr.Addr().IsGlobalUnicast() && !cidr.IsSingleIP() {
+		isSubnet := cidr.Addr().IsGlobalUnicast() && !cidr.IsSingleIP()
+		if err == nil && r.MTU == 0 && isSubnet {
 			cidrs = append(cidrs, cidr)
 		}
 	}

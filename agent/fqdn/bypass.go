@@ -142,5 +142,7 @@ func (b *dnsBypass) unsteeredConnections(isInternal func(netip.Addr) bool, pods 
 func (b *dnsBypass) isUnsteered(e *conntrack.Entry, isInternal func(netip.Addr) bool) bool {
 	o := e.Original
 	toService := e.Reply.Src != o.Dst
-	return b.markOf(e) == 0 && e.Zone == 0 && o.DstPort != 0 && o.DstPort != 53 && !toService && !isInternal(o.Dst)
+	isUnsteered := b.markOf(e) == 0 && e.Zone == 0
+	toPartnersPort := o.DstPort != 0 && o.DstPort != 53 && !toService
+	return isUnsteered && toPartnersPort && !isInternal(o.Dst)
 }

@@ -158,7 +158,8 @@ func lookUpLocally(
 	isOpen := make([]bool, len(sorted))
 	open, err = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool { // the zero Mark matches all entries
 		i, listed := slices.BinarySearchFunc(sorted, connectionOf(e), compareConnections)
-		if e.Reply.Protocol != unix.IPPROTO_TCP || e.Over() || !listed || isOpen[i] {
+		isLiveTCP := e.Reply.Protocol == unix.IPPROTO_TCP && !e.Over()
+		if !isLiveTCP || !listed || isOpen[i] {
 			return false
 		}
 		isOpen[i] = true

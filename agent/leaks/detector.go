@@ -93,7 +93,8 @@ func (d *Detector) Expect(v View, now time.Time) (readAll bool) {
 	}
 	d.setView(v)
 	for addr, pod := range d.pods {
-		if formerPod, used := former[addr]; formerPod != pod && (used || (former != nil && !d.hadNoRules)) {
+		hadRules := former != nil && !d.hadNoRules
+		if formerPod, used := former[addr]; formerPod != pod && (used || hadRules) {
 			d.newPods[addr] = true
 		}
 	}
@@ -114,7 +115,8 @@ func (d *Detector) setView(v View) {
 	for i := range v.Pods {
 		pod := &v.Pods[i]
 		for _, addr := range pod.Addrs {
-			if _, taken := d.pods[addr]; !pod.Ended && !pod.HostNetwork && (!pod.Terminating || !taken) {
+			usesPodAddrs := !pod.Ended && !pod.HostNetwork
+			if _, taken := d.pods[addr]; usesPodAddrs && (!pod.Terminating || !taken) {
 				d.pods[addr] = idOf(pod)
 			}
 		}

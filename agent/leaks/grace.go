@@ -36,7 +36,8 @@ type periods struct {
 func (p periods) of(c Connection) period {
 	found := p.ofPod[c.Pod]
 	for cidr, next := range p.ofDestination {
-		if cidr.Contains(c.To.Addr()) && (next.end.After(found.end) || (next.end.Equal(found.end) && next.silent)) {
+		isPreferred := next.end.After(found.end) || (next.end.Equal(found.end) && next.silent)
+		if cidr.Contains(c.To.Addr()) && isPreferred {
 			found = next
 		}
 	}
@@ -131,7 +132,8 @@ func (d *Detector) graceDestinations(before cluster.Plan, now time.Time) {
 				return f.Host == added.Host && f.CIDR.Addr().Is4() == added.CIDR.Addr().Is4()
 			})
 			// A node that has started without rules gets the hostnames' first addresses a little later than the routes.
-			if added.Host != "" && !hadAddrs && now.Before(d.resolvedBy) && d.precedesRules(route) {
+			isFirstAnswer := added.Host != "" && !hadAddrs
+			if isFirstAnswer && now.Before(d.resolvedBy) && d.precedesRules(route) {
 				continue
 			}
 			d.grace.ofDestination[added.CIDR.Masked()] = period{end: now.Add(Grace), silent: hadAddrs}

@@ -93,7 +93,8 @@ func (d *Detector) Judge(suspects []Connection, isLocal func(netip.Addr) bool, b
 		v.last = began
 		if !began.Before(v.grace.end) {
 			// Without the rules, the pod's next connection would not be steered either.
-			end[c.ID] = d.applied && !route.FailOpen && (v.cause == beganInGap || v.cause == predatesRoute)
+			beganWithoutRules := v.cause == beganInGap || v.cause == predatesRoute
+			end[c.ID] = d.applied && !route.FailOpen && beganWithoutRules
 			if d.isReported(c, v) {
 				d.report(d.pods[c.Pod], route, c, v, end[c.ID])
 				v.counted = true
@@ -152,8 +153,9 @@ func (d *Detector) onlyBlockExcludes(addr netip.Addr) bool {
 
 // isReported reports whether the connection counts as a leak that the operator is told of.
 func (d *Detector) isReported(c Connection, v verdict) bool {
+	isNoLeak := v.cause == harmless || v.cause == toOtherSite
 	switch {
-	case v.cause == harmless || v.cause == toOtherSite || v.grace.silent || !c.Source.IsValid():
+	case isNoLeak || v.grace.silent || !c.Source.IsValid():
 		return false
 	// The entry may be of the address's previous pod. That pod's sockets have closed, so an open TCP entry must be the new pod's.
 	// Other protocols do not show a close.

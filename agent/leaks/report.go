@@ -51,7 +51,8 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 	}
 	// A report keeps its example, so that a pod with many connections gets one Event and one metric series. A new report replaces
 	// it only if the advice for the example has changed, or if the example has not been seen for a minute (verdictLasts).
-	if r == nil || (r.exampleID == c.ID && r.advice != advice) || v.last.Sub(r.lastSeen) > verdictLasts {
+	hasNewAdvice := func() bool { return r.exampleID == c.ID && r.advice != advice }
+	if r == nil || hasNewAdvice() || v.last.Sub(r.lastSeen) > verdictLasts {
 		r = &Report{
 			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route.Name, Destination: c.To, Source: c.Source, exampleID: c.ID, advice: advice,
 			Message: fmt.Sprintf("a connection to %s %s had the source %s instead of a VIP of EgressRoute %s: %s", c.To, c.Protocol, c.Source, route.Name, advice),

@@ -105,7 +105,7 @@ func (r *Remover) hasLeftovers() (bool, error) {
 	}
 	rules, err := vxlan.Rules() // the ip rules, which outlive "nft flush ruleset"
 	return slices.ContainsFunc(r.emptyPlans(), func(p tunnel.Plan) bool {
-		return slices.ContainsFunc(rules, func(rule tunnel.Rule) bool { return p.FirstTable <= rule.Table && rule.Table <= p.LastTable })
+		return slices.ContainsFunc(rules, func(rule tunnel.Rule) bool { return p.HasTable(rule.Table) })
 	}), err
 }
 

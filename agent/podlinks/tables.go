@@ -101,7 +101,9 @@ func (t *tables) addInterface(index int, kind string, master int) {
 
 // route applies a route event. Only host routes without a gateway in the main table count.
 func (t *tables) route(messageType uint16, r netlink.Route) {
-	if r.Dst == nil || r.Table != unix.RT_TABLE_MAIN || r.Type != unix.RTN_UNICAST || r.LinkIndex == 0 || len(r.Gw) > 0 {
+	isMainUnicast := r.Table == unix.RT_TABLE_MAIN && r.Type == unix.RTN_UNICAST
+	isOnLink := r.LinkIndex != 0 && len(r.Gw) == 0
+	if r.Dst == nil || !isMainUnicast || !isOnLink {
 		return
 	}
 	addr, ok := netip.AddrFromSlice(r.Dst.IP)

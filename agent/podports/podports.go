@@ -136,7 +136,8 @@ func (b *Binder) Update(pods []cluster.PlannedPod, wiring podlinks.Wiring) map[n
 	for _, p := range pods {
 		link, linked := wiring.LinkOf[p.Addr]
 		// Any container may have an address of a Pod that stands for a subnet, and a disputed address has no one owner.
-		if len(wiring.BridgeOf) == 0 || link.Routed || p.Subnet.IsValid() || p.Disputed {
+		hasOneOwner := !p.Subnet.IsValid() && !p.Disputed
+		if len(wiring.BridgeOf) == 0 || link.Routed || !hasOneOwner {
 			continue
 		}
 		bound := b.bindings[p.Addr]

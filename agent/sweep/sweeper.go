@@ -122,8 +122,9 @@ func (s *Sweeper) Sweep(v View) error {
 	//   - A route may have stopped allowing a namespace.
 	//   - The VIPs' policy routes have changed.
 	//   - The 5 s wait after a route's deletion is over (Due).
+	rulesChanged := s.mayHaveRevoked || !maps.Equal(s.policyRoutes, c.PolicyRoutes)
 	scope := Scope{
-		Everything: c.FormerOwners == nil || s.mayHaveRevoked || !maps.Equal(s.policyRoutes, c.PolicyRoutes) || c.Routes.Due(),
+		Everything: c.FormerOwners == nil || rulesChanged || c.Routes.Due(),
 		Pods:       slices.Concat(c.AffectedPods(), endedAddrs, c.Routes.DuePods()),
 		Callbacks:  s.cfg.Marks.HadCallbacks(),
 	}

@@ -83,7 +83,8 @@ func Decode(text []byte) (List, error) {
 
 // CheckHostAddr returns an error if a cannot be the address of a single, reachable host.
 func CheckHostAddr(a netip.Addr) error {
-	if !a.IsValid() || !a.IsGlobalUnicast() || a.Zone() != "" || a.Is4In6() {
+	isPlain := a.Zone() == "" && !a.Is4In6()
+	if !a.IsValid() || !a.IsGlobalUnicast() || !isPlain {
 		return fmt.Errorf("%s is not a routable unicast address", a)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/sallyport/sallyport/internal/escape"
@@ -32,7 +33,9 @@ var (
 // ParseNFT reads FAMILY/TABLE/NAME.
 func ParseNFT(text string) (Sets, error) {
 	p := strings.Split(text, "/")
-	if len(p) != 3 || (p[0] != "inet" && p[0] != "ip" && p[0] != "ip6") || !tableName.MatchString(p[1]) || !setName.MatchString(p[2]) {
+	isFamily := slices.Contains([]string{"inet", "ip", "ip6"}, p[0])
+	hasNames := len(p) == 3 && tableName.MatchString(p[1]) && setName.MatchString(p[2])
+	if !isFamily || !hasNames {
 		return Sets{}, fmt.Errorf("%s: give FAMILY/TABLE/NAME, such as inet/filter/partners, with inet, ip or ip6 first and a NAME of at most 29 letters, digits, - and _", text)
 	}
 	return Sets{p[0], p[1], p[2]}, nil
@@ -128,7 +131,8 @@ func (s Set) Compare(have SetState, want []Address, adopt bool) (Change, error) 
 		c.Removed, c.Needed = append(c.Removed, a), true
 	}
 	sortAddrs(c.Removed)
-	if c.Needed && have.Exists && !have.Ours && !adopt {
+	isForeign := have.Exists && !have.Ours
+	if c.Needed && isForeign && !adopt {
 		return Change{}, fmt.Errorf("%s exists and was not created by Sallyport, so it is left alone: give another name, or --adopt to replace its contents", s)
 	}
 	return c, nil

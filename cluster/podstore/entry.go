@@ -72,8 +72,9 @@ func (e *Entry) unpack(buffer []netip.Addr) cluster.Pod {
 }
 
 func (e *Entry) equal(other *Entry) bool {
-	return e.packed == other.packed && e.node == other.node && e.hostNetwork == other.hostNetwork && e.ended == other.ended && e.terminating == other.terminating &&
-		maps.Equal(e.labels, other.labels) && reflect.DeepEqual(e.rareFields, other.rareFields)
+	sameState := e.hostNetwork == other.hostNetwork && e.ended == other.ended && e.terminating == other.terminating
+	sameFields := e.packed == other.packed && e.node == other.node && sameState
+	return sameFields && maps.Equal(e.labels, other.labels) && reflect.DeepEqual(e.rareFields, other.rareFields)
 }
 
 // address is smaller than a netip.Addr, and has no pointer for the garbage collector to follow.

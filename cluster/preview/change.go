@@ -57,7 +57,9 @@ func (all Ports) with(p cluster.Port) Ports {
 
 // Covers reports whether the change applies to the packet.
 func (c Change) Covers(p cluster.Packet) bool {
-	return !p.Dst.Less(c.First) && !c.Last.Less(p.Dst) && (c.Ports == nil || c.Ports.has(p)) && !c.ExceptPorts.has(p)
+	hasAddr := !p.Dst.Less(c.First) && !c.Last.Less(p.Dst)
+	hasPort := (c.Ports == nil || c.Ports.has(p)) && !c.ExceptPorts.has(p)
+	return hasAddr && hasPort
 }
 
 // Destination describes the addresses and ports.
@@ -172,8 +174,9 @@ func (c comparison) isOwn(first, last netip.Addr, family inet.Family) bool {
 }
 
 func (c Change) continuesWith(next Change) bool {
-	return cmp.Or(c.Host, next.Host) == "" && c.Before == next.Before && c.After == next.After &&
-		slices.Equal(c.Ports, next.Ports) && slices.Equal(c.ExceptPorts, next.ExceptPorts)
+	sameOutcomes := c.Before == next.Before && c.After == next.After
+	samePorts := slices.Equal(c.Ports, next.Ports) && slices.Equal(c.ExceptPorts, next.ExceptPorts)
+	return cmp.Or(c.Host, next.Host) == "" && sameOutcomes && samePorts
 }
 
 // differencesAt compares the tables of one address. The caller adds the address to the changes.

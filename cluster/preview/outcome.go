@@ -135,7 +135,7 @@ func (t table) at(addr netip.Addr) table {
 // outcome looks a port up in the table of one address.
 func (t table) outcome(protocol cluster.Protocol, port uint16) Outcome {
 	for _, b := range t.boxes {
-		if b.FirstProtocol <= uint8(protocol) && uint8(protocol) <= b.LastProtocol && b.Ports.First <= port && port <= b.Ports.Last {
+		if b.HasPort(uint8(protocol), port) {
 			return t.rules[b.Value-1].Outcome
 		}
 	}

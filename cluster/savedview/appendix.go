@@ -69,7 +69,7 @@ func withAppendix(body []byte, s cluster.Snapshot) ([]byte, error) {
 			a.NodeLabels[n.Name] = n.Labels
 		}
 	}
-	if len(a.Limits) == 0 && len(a.MisspeltKeys) == 0 && len(a.NodeLabels) == 0 && len(a.ServiceRanges) == 0 && len(a.Invalid) == 0 {
+	if len(a.Limits)+len(a.MisspeltKeys)+len(a.NodeLabels)+len(a.ServiceRanges)+len(a.Invalid) == 0 {
 		return body, nil
 	}
 	text, err := json.Marshal(a)

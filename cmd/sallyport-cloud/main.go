@@ -94,7 +94,9 @@ func run(args []string, out io.Writer) error {
 		return nil
 	}
 	cloud, verb := flags.Arg(0), vip.Verb(flags.Arg(1))
-	if flags.NArg() != 2 || cloud != "aws" && cloud != "hetzner" || verb != vip.Check && verb != vip.Move {
+	isCloud := cloud == "aws" || cloud == "hetzner"
+	isVerb := verb == vip.Check || verb == vip.Move
+	if flags.NArg() != 2 || !isCloud || !isVerb {
 		return fmt.Errorf("arguments %q: give aws or hetzner, and then check or move: see sallyport-cloud --help", flags.Args())
 	}
 	cleanVariables()

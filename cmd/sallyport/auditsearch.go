@@ -49,7 +49,8 @@ type auditCoverage struct {
 // incomplete reports whether connections may be missing from the result. found is the number of matching connections. A gap
 // after the range (LaterGaps) and the last minute (Recent) make the result incomplete only if nothing was found.
 func (a *auditCoverage) incomplete(found int) bool {
-	return a.readFailed || len(a.Gaps) > 0 || (found == 0 && (len(a.LaterGaps) > 0 || a.Recent != nil))
+	mayBeLoggedLater := found == 0 && (len(a.LaterGaps) > 0 || a.Recent != nil)
+	return a.readFailed || len(a.Gaps) > 0 || mayBeLoggedLater
 }
 
 // coverage finishes the search, and computes the gaps in the logs.

@@ -113,7 +113,9 @@ func printSummary(w io.Writer, rows []*audit.Row) {
 		width = max(width, len(destinations[i]))
 	}
 	for i, r := range rows {
-		if i == 0 || r.Route != rows[i-1].Route || r.Namespace != rows[i-1].Namespace || r.VIP != rows[i-1].VIP {
+		last := rows[max(i-1, 0)]
+		isOfSameGroup := r.Route == last.Route && r.Namespace == last.Namespace && r.VIP == last.VIP
+		if i == 0 || !isOfSameGroup {
 			if i > 0 {
 				fmt.Fprintln(w)
 			}

@@ -138,7 +138,7 @@ func readBGPPassword(file string) (string, error) {
 	switch {
 	case password == "" || len(password) > longestBGPPassword:
 		return "", fmt.Errorf("the password has %d characters: use 1 to %d", len(password), longestBGPPassword)
-	case strings.ContainsFunc(password, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }):
+	case strings.ContainsFunc(password, func(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune(`"\`, r) }):
 		return "", errors.New("the password has a character that BIRD cannot read: use printable ASCII without double quotes and backslashes")
 	}
 	return password, nil

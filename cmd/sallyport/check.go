@@ -50,8 +50,9 @@ problem, 2 if the answer is incomplete, and 3 if a pod loses or changes a VIP or
   kubectl sallyport check --cluster --delete egressroute/payments`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			given := func(name string) bool { return onCommandLine(cmd.Flags(), name) }
+			hasPreviewFlags := given("delete") || given("output") || namesCluster(cmd.Flags(), given)
 			switch {
-			case !change.enabled && (given("delete") || given("output") || namesCluster(cmd.Flags(), given)):
+			case !change.enabled && hasPreviewFlags:
 				return errors.New("--delete, --output and kubectl's flags are for a preview: add --cluster")
 			case len(args)+len(change.deletions) == 0:
 				return errors.New("there is nothing to check: give a file, a directory, or - for the standard input")

@@ -248,7 +248,8 @@ func withResolved(known map[string][]netip.Addr, routes []cluster.Route, resolve
 	maps.Copy(all, known)
 	for _, r := range routes {
 		for _, d := range r.Destinations {
-			if _, asked := all[d.Host]; !asked && resolve != nil && d.Host != "" && !strings.HasPrefix(d.Host, "*") {
+			isExactHost := d.Host != "" && !strings.HasPrefix(d.Host, "*")
+			if _, asked := all[d.Host]; !asked && resolve != nil && isExactHost {
 				all[d.Host], _ = resolve(d.Host)
 			}
 		}

@@ -50,7 +50,8 @@ The page shows the state as one gateway sees it. --gateway chooses the gateway.`
 			}
 			// Without any flag, a gateway on this host comes before the cluster of a kubeconfig.
 			var noLocalPage error
-			if !isKubectlPlugin() && !access.selectsCluster(cmd.Flags()) && gateway == "" && port == 0 {
+			namesGateway := gateway != "" || port != 0
+			if !isKubectlPlugin() && !access.selectsCluster(cmd.Flags()) && !namesGateway {
 				var url string
 				if url, noLocalPage = localPage(cmd.Context(), addr); noLocalPage == nil {
 					showURL(cmd, url, open)

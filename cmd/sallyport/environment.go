@@ -132,7 +132,8 @@ func misspeltVariables(cmd *cobra.Command, environ []string) (warnings []string)
 		// Skip the variables without our prefix, the known ones, and those that Kubernetes sets for a Service. A name that ends
 		// in _PORT could also be a misspelt port flag. It counts as Kubernetes' only if its value is a URL, such as
 		// tcp://10.0.0.1:80.
-		if !ours || known[name] || serviceLinks.MatchString("_"+short) && (!strings.HasSuffix(name, "_PORT") || strings.Contains(value, "://")) {
+		isServiceLink := serviceLinks.MatchString("_"+short) && (!strings.HasSuffix(name, "_PORT") || strings.Contains(value, "://"))
+		if !ours || known[name] || isServiceLink {
 			continue
 		}
 		if fix := removedFlags[strings.ToLower(short)]; fix != "" {

@@ -47,7 +47,9 @@ func isOfKubectl(f *pflag.Flag) bool {
 func namesCluster(f *pflag.FlagSet, given func(name string) bool) (is bool) {
 	f.VisitAll(func(flag *pflag.Flag) {
 		own := slices.Contains([]string{"kubeconfig", "context", "namespace", "selector"}, flag.Name)
-		is = is || (own && given(flag.Name)) || (isOfKubectl(flag) && onCommandLine(f, flag.Name))
+		isOwnGiven := own && given(flag.Name)
+		isKubectlsGiven := isOfKubectl(flag) && onCommandLine(f, flag.Name)
+		is = is || isOwnGiven || isKubectlsGiven
 	})
 	return is
 }

@@ -40,7 +40,8 @@ func (w *continuousFlags) register(cmd *cobra.Command) {
 // or --udp is on the command line, so that validate can complain of the missing --for. Environment variables for those three do
 // not count.
 func (w *continuousFlags) requested(cmd *cobra.Command) bool {
-	return cmd.Flags().Changed("for") || onCommandLine(cmd.Flags(), "max-gap") || onCommandLine(cmd.Flags(), "max-loss") || onCommandLine(cmd.Flags(), "udp")
+	isGiven := func(name string) bool { return onCommandLine(cmd.Flags(), name) }
+	return cmd.Flags().Changed("for") || slices.ContainsFunc([]string{"max-gap", "max-loss", "udp"}, isGiven)
 }
 
 func (w *continuousFlags) validate(cmd *cobra.Command, to cluster.Packet) error {

@@ -78,7 +78,7 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 	if p.route == "" {
 		fail("--route is missing: name the EgressRoute whose destinations clients may reach")
 	}
-	if p.maxTunnels < 1 || p.idle < time.Second || p.linger < 0 || p.drain < 0 {
+	if p.maxTunnels < 1 || p.idle < time.Second || min(p.linger, p.drain) < 0 {
 		fail("--tunnels, --idle, --linger and --drain: give at least 1, 1s, 0s and 0s")
 	}
 	errs = append(errs, p.readSecrets(&cfg, log))

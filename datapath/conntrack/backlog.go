@@ -43,7 +43,8 @@ func listenerLags() bool {
 		var protocol, port, groups, queued uint32
 		_, err := fmt.Sscanf(line, "%s %d %d %x %d", &address, &protocol, &port, &groups, &queued)
 		listens := err == nil && protocol == unix.NETLINK_NETFILTER && groups&Everything.groups() != 0
-		if listens && !isSallyport(port, groups) && minBacklogToWait < queued && queued <= maxBacklogToWait {
+		isWorthWaiting := minBacklogToWait < queued && queued <= maxBacklogToWait
+		if listens && !isSallyport(port, groups) && isWorthWaiting {
 			return true
 		}
 	}
@@ -57,5 +58,7 @@ func listenerLags() bool {
 // socket must also subscribe to the same events as one of Sallyport's listeners: onlyNew or Changes.
 func isSallyport(port, groups uint32) bool {
 	const mostPIDs = 1 << 22 // PID_MAX_LIMIT
-	return isOwn(port) || (port&^(mostPIDs*portsPerProcess-1) == sallyportPortBase && (groups == onlyNew.groups() || groups == Changes.groups()))
+	hasOurPort := port&^(mostPIDs*portsPerProcess-1) == sallyportPortBase
+	hasOurGroups := groups == onlyNew.groups() || groups == Changes.groups()
+	return isOwn(port) || (hasOurPort && hasOurGroups)
 }

@@ -65,7 +65,9 @@ func deleteAll(entries []Entry) error {
 // selects reports whether the filter matches an entry. f.Sources must be sorted.
 func (f Filter) selects(e *Entry) bool {
 	_, listed := slices.BinarySearchFunc(f.Sources, e.Original.Src, netip.Addr.Compare)
-	return e.Mark&f.Mark.Mask == f.Mark.Value && (f.Zone == 0 || e.Zone == f.Zone) && (listed || len(f.Sources) == 0)
+	inZone := f.Zone == 0 || e.Zone == f.Zone
+	hasSource := listed || len(f.Sources) == 0
+	return e.Mark&f.Mark.Mask == f.Mark.Value && inZone && hasSource
 }
 
 // chunkLen limits the slices that grow during a dump. Go cannot preempt the copying of a slice, and while the garbage

@@ -68,7 +68,8 @@ func (s Scope) Filter() Filter { return Filter{Mark: s.Mark, Zone: s.Zone} }
 
 // Has reports whether the entry belongs to the scope.
 func (s Scope) Has(e *Entry) bool {
-	return e.Zone == s.Zone && (e.VIP() == s.source() || s.Block.Contains(e.VIP())) && e.Mark&s.Mark.Mask == s.Mark.Value
+	hasSource := e.VIP() == s.source() || s.Block.Contains(e.VIP())
+	return e.Zone == s.Zone && hasSource && e.Mark&s.Mark.Mask == s.Mark.Value
 }
 
 // Flow converts an entry to the flow that is replicated, and reports whether it needs replicating. Only TCP, UDP and ICMP echo
@@ -132,7 +133,7 @@ func (s Scope) Change(ev *Event) (flows.Change, bool) {
 	case ev.Kind == Updated && ev.ByThisProcess:
 		return flows.Change{}, false
 	// A connection's end is replicated once: when it closes or, if it has not closed, when its entry is destroyed.
-	case ev.Kind == Destroyed && !e.Over() || ev.Kind != Destroyed && e.Over():
+	case (ev.Kind == Destroyed) != e.Over():
 		f, ours := s.toFlow(e)
 		return flows.Change{Op: flows.Delete, Flow: f}, ours && e.Status&SeenReply != 0 // unanswered ones were never replicated
 	// Nothing is sent for the entry of a closed connection being destroyed, or for a state between the first FIN and the close.
@@ -140,7 +141,8 @@ func (s Scope) Change(ev *Event) (flows.Change, bool) {
 		return flows.Change{}, false
 	}
 	opened := e.TCPState == TCPEstablished // read before the state is filled in below
-	if ev.Kind == Updated && e.Original.Protocol == unix.IPPROTO_TCP && e.TCPState == 0 && e.Status&SeenReply != 0 {
+	keepsTCPState := ev.Kind == Updated && e.Original.Protocol == unix.IPPROTO_TCP && e.TCPState == 0
+	if keepsTCPState && e.Status&SeenReply != 0 {
 		// An update has a TCP state only if the state has changed. A reply without a change of state means that conntrack picked
 		// the connection up in the middle: the entry was established from its first packet on.
 		e.TCPState = TCPEstablished

@@ -156,12 +156,13 @@ func (t Timeouts) correctionFor(e *Entry, idle time.Duration) (Entry, bool) {
 	short, ending := t.shortAndEnding()
 	normal := t.Normal(*e)
 	mayProlong := e.tcpFlags&prolongable != 0
+	isShortened := e.Timeout <= short && mayProlong && normal > ending
 	switch {
 	case e.Timeout > ending && !mayProlong: // a packet has restarted the long timeout: set prolongable
 		c.change.value, c.change.mask = prolongable, c.change.mask|prolongable
 	case e.Timeout > short && e.Timeout <= ending && mayProlong: // the long timeout is running out: clear prolongable
 		c.change.mask |= prolongable
-	case e.Timeout <= short && mayProlong && normal > ending && t.hasIdled(e, idle): // conntrack has shortened the timeout
+	case isShortened && t.hasIdled(e, idle): // conntrack has shortened the timeout
 		c.Timeout = normal
 	}
 	return c, c.change.mask != 0 || c.Timeout != 0

@@ -255,7 +255,10 @@ func decodeChange(b []byte) (Change, []byte, error) {
 	if inBlock {
 		size += addrLen
 	}
-	if op < Put || op > Replace || (op == Delete && (callback || inBlock)) || (callback && inBlock) {
+	isKnown := op >= Put && op <= Replace
+	deleteHasFlags := op == Delete && (callback || inBlock)
+	flagsConflict := callback && inBlock
+	if !isKnown || deleteHasFlags || flagsConflict {
 		return Change{}, nil, errFlow
 	}
 	if len(b) < size {

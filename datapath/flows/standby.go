@@ -61,7 +61,9 @@ func (s *Standby) Position() Position {
 // announces batch 7, and the reading lasts until batch 9. The snapshot may then already have changes of batches 7 to 9. So
 // firstBatchAfterSnapshot is 10, and the table is exact once batch 9 has arrived.
 func (s *Standby) Exact() bool {
-	return s.phase == awaitingStart && s.startedExact || s.phase == inBatches && s.nextBatch >= s.firstBatchAfterSnapshot
+	isStillExact := s.phase == awaitingStart && s.startedExact
+	hasCaughtUp := s.phase == inBatches && s.nextBatch >= s.firstBatchAfterSnapshot
+	return isStillExact || hasCaughtUp
 }
 
 // Answer returns the reply to m. Send it only after the changes of m are in the local table.

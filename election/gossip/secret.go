@@ -44,6 +44,7 @@ const (
 // formOf judges a line that no comment declares a secret. alone means that the file has no other line, except for comments.
 // first means that none stands above it.
 func formOf(line string, alone, first bool) form {
+	isNoHeading := func() bool { return !first && unicode.IsLower([]rune(line)[0]) }
 	switch {
 	case encoded.MatchString(line):
 		return secret
@@ -52,7 +53,7 @@ func formOf(line string, alone, first bool) form {
 	case disabledKey.MatchString(line), password.MatchString(line) && looksRandom(line), alone && isBinary(line):
 		return secret
 	// A heading stands above a key, and a sentence begins with a capital.
-	case passphrase.MatchString(line) && (alone || (!first && unicode.IsLower([]rune(line)[0]))):
+	case passphrase.MatchString(line) && (alone || isNoHeading()):
 		return doubtful
 	}
 	return public
@@ -64,7 +65,8 @@ func looksRandom(password string) bool {
 	var all, inWords int
 	for _, t := range token.FindAllString(password, -1) {
 		all += len(t)
-		if word.MatchString(t) && (len(t) >= 3 || (len(t) == 2 && t[0] <= '9')) {
+		isLongEnough := len(t) >= 3 || (len(t) == 2 && t[0] <= '9')
+		if word.MatchString(t) && isLongEnough {
 			inWords += len(t)
 		}
 	}
@@ -73,5 +75,5 @@ func looksRandom(password string) bool {
 
 // isBinary reports whether the line has a control character that no text has, as random bytes do.
 func isBinary(line string) bool {
-	return strings.ContainsFunc(line, func(r rune) bool { return r > 0 && r < ' ' && r != '\t' && r != '\r' })
+	return strings.ContainsFunc(line, func(r rune) bool { return r > 0 && r < ' ' && !strings.ContainsRune("\t\r", r) })
 }

@@ -50,7 +50,9 @@ func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err e
 		_, err = conntrack.Filter{Zone: p.env.SNAT.Zone}.Dump(func(e *conntrack.Entry) bool {
 			// The entry's SNAT address may be a private address that a cloud maps to the VIP (an anchor), or one of the further
 			// egress IPs that move with the VIP (its block). Both are mapped back to the VIP.
-			if o := e.Original; e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))] && len(open) < maxListed {
+			o := e.Original
+			isWanted := e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))]
+			if isWanted && len(open) < maxListed {
 				open = append(open, holderapi.Connection{Pod: netip.AddrPortFrom(o.Src, o.SrcPort), Partner: netip.AddrPortFrom(o.Dst, o.DstPort)})
 			}
 			return false // Dump need not keep the entry
@@ -113,12 +115,16 @@ func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking [
 		switch e, err := table.Find(tupleOf(c), p.env.SNAT.Zone); {
 		case err != nil && !errors.Is(err, fs.ErrNotExist):
 			return nil, err
-		// A connection is lacking if it has no entry (err), or if it is TCP (Protocol 0) and its entry is closed.
-		case mayReveal[c.Pod.Addr()] && (err != nil || c.Protocol == 0 && !e.Open()):
+		case mayReveal[c.Pod.Addr()] && (err != nil || isClosedTCP(c, &e)):
 			lacking = append(lacking, c)
 		}
 	}
 	return lacking, nil
+}
+
+// isClosedTCP reports whether the connection is TCP, which has the Protocol 0 here, and its entry is closed.
+func isClosedTCP(c holderapi.Connection, e *conntrack.Entry) bool {
+	return c.Protocol == 0 && !e.Open()
 }
 
 func tupleOf(c holderapi.Connection) conntrack.Tuple {

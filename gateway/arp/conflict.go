@@ -55,7 +55,9 @@ func (c *conflicts) listen(ctx context.Context, current func() vip.VIP, moved <-
 	defer listening.Wait()
 	links := c.host.Changes(ctx, layer2.Links)
 	for checkListener := true; ; {
-		if v := current(); checkListener && v.InterfacesKnown() && (listener == nil || !listener.Listens(v)) {
+		v := current()
+		mayListen := checkListener && v.InterfacesKnown()
+		if mayListen && (listener == nil || !listener.Listens(v)) {
 			stop()
 			listener, stop = c.open(ctx, v, &listening)
 		}

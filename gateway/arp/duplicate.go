@@ -190,7 +190,9 @@ func (s *duplicateDetector) probe(ctx context.Context, v vip.VIP, occupancy *vip
 	}
 	// A confirmed occupant's silence normally frees a route's VIP at once. But if the probe has failed, or a router that used to
 	// answer is silent too, this host may be unable to receive. The VIP then stays withheld.
-	if usedByRoute && !answered && occupancy.Confirmed() && (err != nil || last.routerReplied && !s.hearsRouter(ctx, v, routers)) {
+	isConfirmedAndSilent := usedByRoute && !answered && occupancy.Confirmed()
+	mayBeDeaf := func() bool { return err != nil || (last.routerReplied && !s.hearsRouter(ctx, v, routers)) }
+	if isConfirmedAndSilent && mayBeDeaf() {
 		return last, vip.RecheckEvery
 	}
 	if usedByRoute && !answered {

@@ -143,7 +143,8 @@ func (d *Directory) pod(addr netip.Addr, callback bool) (_ Pod, known bool) {
 			p := &d.Pods[i]
 			for _, a := range p.Addrs {
 				// A terminating pod does not displace another pod with the same address.
-				if _, taken := d.byAddr[a]; !p.Ended && !p.HostNetwork && !(taken && p.Terminating) {
+				usesPodAddrs := !p.Ended && !p.HostNetwork
+				if _, taken := d.byAddr[a]; usesPodAddrs && !(taken && p.Terminating) {
 					d.byAddr[a] = Pod{Namespace: p.Namespace, Name: p.Name, UID: p.UID, Node: p.Node}
 				}
 			}

@@ -83,7 +83,8 @@ func (b *Tracker) EndMissing(out []Record, missing []Missing, at time.Time, d *D
 // appendUnobserved appends the end record of a connection whose end the kernel's events did not show. It appends nothing if that
 // record is written already. It also appends nothing if the connection was last seen open and another gateway has taken it over.
 func (b *Tracker) appendUnobserved(out []Record, k Key, e entry, at time.Time, d *Directory) []Record {
-	if e.written || (e.closed == 0 && !e.state.held && !e.local) {
+	wasTakenOver := e.closed == 0 && !e.state.held && !e.local
+	if e.written || wasTakenOver {
 		return out
 	}
 	return b.appendEnd(out, &Observation{Key: k}, &e, at, d, Unobserved)

@@ -25,7 +25,8 @@ func (b *Tracker) ListOpen(at time.Time, again bool, d *Directory, write func([]
 		switch {
 		case e.written || !b.auditsEntry(&e, d):
 		case e.state.held || e.state.successorUnknown:
-			if (e.listed && again) || (!e.listed && e.began <= at.Add(-listAfter).UnixNano()) {
+			isFirstListingDue := !e.listed && e.began <= at.Add(-listAfter).UnixNano()
+			if (e.listed && again) || isFirstListingDue {
 				out = b.appendStart(out, k, &e, at, d)
 				b.tracked[k] = e
 			}

@@ -97,7 +97,9 @@ func (c *cursor) number(before string, bits int) uint64 {
 	for i := range len(digits) {
 		n = n*10 + uint64(digits[i]-'0')
 	}
-	c.need(len(digits) == 1 || len(digits) > 1 && len(digits) <= fitsAlways && digits[0] != '0' && n>>bits == 0)
+	fits := len(digits) <= fitsAlways && n>>bits == 0
+	hasNoLeadingZero := len(digits) > 1 && digits[0] != '0'
+	c.need(len(digits) == 1 || (fits && hasNoLeadingZero))
 	return n
 }
 

@@ -201,7 +201,9 @@ func appendThousandths(b []byte, n int64) []byte {
 func appendText(b []byte, name, text string) []byte {
 	b = append(append(append(b, `,"`...), name...), `":`...)
 	for i := range len(text) {
-		if c := text[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+		c := text[i]
+		isPrintable := c >= ' ' && c <= '~'
+		if !isPrintable || c == '"' || c == '\\' {
 			quoted, _ := json.Marshal(text) // cannot fail for a string
 			return append(b, quoted...)
 		}
@@ -286,7 +288,9 @@ func Parse(text []byte) (Record, error) {
 	if l.Start != nil {
 		r.Start = l.Start.UTC()
 	}
-	if l.BytesSent != nil && l.BytesReceived != nil && l.PacketsSent != nil && l.PacketsReceived != nil {
+	hasBytes := l.BytesSent != nil && l.BytesReceived != nil
+	hasPackets := l.PacketsSent != nil && l.PacketsReceived != nil
+	if hasBytes && hasPackets {
 		r.Counted = true
 		r.Sent = Traffic{Packets: *l.PacketsSent, Bytes: *l.BytesSent}
 		r.Received = Traffic{Packets: *l.PacketsReceived, Bytes: *l.BytesReceived}

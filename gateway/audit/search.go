@@ -23,10 +23,17 @@ type Question struct {
 
 // matches reports whether a connection is one of those asked for, whatever its time.
 func (q *Question) matches(r *Record) bool {
-	return (q.Port == 0 || r.Port == q.Port) && (q.Route == "" || r.Route == q.Route) &&
-		(q.Namespace == "" || r.Pod.Namespace == q.Namespace) && (q.Pod == "" || r.Pod.Name == q.Pod) &&
-		(!q.VIP.IsValid() || r.VIP == q.VIP) && (q.Protocol == "" || r.Protocol == q.Protocol) &&
-		(!q.Partner.IsValid() || r.Destination == q.Partner.Addr() && (q.Partner.Port() == 0 || q.Partner.Port() == r.DestinationPort))
+	pod := isAnyOr(q.Namespace, r.Pod.Namespace) && isAnyOr(q.Pod, r.Pod.Name)
+	source := isAnyOr(q.Route, r.Route) && isAnyOr(q.VIP, r.VIP) && isAnyOr(q.Port, r.Port)
+	isPartner := r.Destination == q.Partner.Addr() && isAnyOr(q.Partner.Port(), r.DestinationPort)
+	destination := isAnyOr(q.Protocol, r.Protocol) && (isPartner || !q.Partner.IsValid())
+	return pod && source && destination
+}
+
+// isAnyOr reports whether a part of a question is left open, or asks for the value.
+func isAnyOr[T comparable](asked, value T) bool {
+	var open T
+	return asked == open || asked == value
 }
 
 // Search finds the connections of a Question in the records of any number of gateways. A connection has an end record, and may
@@ -89,7 +96,8 @@ const mostRememberedEnds = 10_000
 func (s *Search) Add(r *Record, line string) {
 	// Skip the connections that do not match, or that began after the range. A start record without a start time is of a
 	// connection that its gateway has noticed late.
-	if !s.matches(r) || r.Start.After(s.To) || (r.Event == StartEvent && r.Time.After(s.To.Add(OpenFoundAfter))) {
+	beganLater := r.Start.After(s.To) || (r.Event == StartEvent && r.Time.After(s.To.Add(OpenFoundAfter)))
+	if !s.matches(r) || beganLater {
 		return
 	}
 	if s.open == nil {

@@ -23,7 +23,8 @@ func (o *Owner) CheckVotersReachable() error {
 		recent = states[0].Recent
 	}
 	live := slices.DeleteFunc(o.cfg.Gossip.Members(), func(m gossip.Member) bool {
-		return m.Self || m.Name == "" || (!m.Alive && !slices.Contains(recent, m.Name))
+		isGone := !m.Alive && !slices.Contains(recent, m.Name)
+		return m.Self || m.Name == "" || isGone
 	})
 	// A member with an RTT has answered a gossip probe already. Any other is pinged now, by Gossip.Answers.
 	err := e.electors.checkReachable(o.cfg.Name, live, othersVoters, func(m gossip.Member) bool { return o.votersReached.Load() || m.RTT > 0 || o.cfg.Gossip.Answers(m) })

@@ -22,7 +22,9 @@ func (k *leaseApplier) reclaimMissing(addrs []netip.Addr) {
 		//   - The last claim withheld it, because another host may have it. That does not count while a new claim is running
 		//     (busy), which may add it.
 		//   - The lease has ended.
-		if len(missing) == 0 || !p.claimed || p.withdrawn || (p.withheld && !p.busy) || p.leaseEnd <= k.now() {
+		isWithheld := p.withheld && !p.busy
+		isInPlace := p.claimed && !p.withdrawn && !isWithheld
+		if len(missing) == 0 || !isInPlace || p.leaseEnd <= k.now() {
 			continue
 		}
 		p.mustReclaim = true

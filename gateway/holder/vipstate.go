@@ -97,12 +97,15 @@ func (p *vipState) wantsClaim(now time.Duration) bool {
 	if p.leaseEnd <= now || p.fenceOpenUntil <= now {
 		return false
 	}
-	return !p.claimed || p.mustReclaim || p.claimRetries != nil && p.claimRetries.due(now)
+	isRetryDue := p.claimRetries != nil && p.claimRetries.due(now)
+	return !p.claimed || p.mustReclaim || isRetryDue
 }
 
 // settled reports whether the VIP is leased and in place, and nothing is failing or in progress.
 func (p *vipState) settled(now time.Duration) bool {
-	return p.leaseEnd > now && p.claimed && !p.mustReclaim && !p.busy && p.renewErr == nil && p.claimRetries == nil
+	isInPlace := p.leaseEnd > now && p.claimed && !p.mustReclaim
+	isQuiet := !p.busy && p.renewErr == nil && p.claimRetries == nil
+	return isInPlace && isQuiet
 }
 
 // shouldWarn reports whether to log now that another program removed the address. It returns true at most once per

@@ -38,7 +38,8 @@ func rpFilterProblems(env part.Env, vips map[string]vip.VIP, plan cluster.Plan) 
 		if _, known := strictness[iface]; !known {
 			strictness[iface] = env.Tunnel.StrictnessOf(iface)
 		}
-		if strictness[iface] == vxlan.NotStrict || from == env.NodeIP || !from.Is4() || !to.Is4() || !dstAfterNAT.Is4() {
+		isIPv4 := from.Is4() && to.Is4() && dstAfterNAT.Is4()
+		if strictness[iface] == vxlan.NotStrict || from == env.NodeIP || !isIPv4 {
 			return
 		}
 		if dropped, err := env.Tunnel.RPFilterDrops(iface, from, dstAfterNAT, mark); err != nil || !dropped {
@@ -131,7 +132,8 @@ func rpFilterOutages(env part.Env, vips []vip.VIP, plan cluster.Plan, hostProble
 				dropped, _ := env.Tunnel.RPFilterDrops(iface, a, to, mark) // an error proves nothing
 				return !dropped
 			}
-			if iface != "" && to.Is4() && len(from) > 0 && !slices.ContainsFunc(from[:min(len(from), rpFilterSamples)], passes) {
+			canCheck := iface != "" && to.Is4() && len(from) > 0
+			if canCheck && !slices.ContainsFunc(from[:min(len(from), rpFilterSamples)], passes) {
 				cause := fmt.Sprintf("rp_filter on %s drops the packets of the %s: run kubectl sallyport status", iface, senderKind)
 				outages = append(outages, cluster.Outage{Harm: cluster.ReversePath.Of(v.Addr), Route: route, Cause: cause})
 			}

@@ -94,5 +94,6 @@ func (w *Watch) Outages() (outages []cluster.Outage) {
 //   - A TCP connection has worked recently despite the problem. That counts as proof for trustLasts (see traffic.go).
 func (w *Watch) isDown(p path, verdict vip.Verdict) bool {
 	t := w.trafficProofs[vipLink{p.vip, p.index}]
-	return (p.staticEntryMAC == "" || verdict != vip.Silent) && (t == nil || t.trustedFor == 0)
+	trafficProvesIt := t != nil && t.trustedFor != 0
+	return (p.staticEntryMAC == "" || verdict != vip.Silent) && !trafficProvesIt
 }

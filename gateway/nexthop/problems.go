@@ -118,7 +118,8 @@ func (w *Watch) Routers(addr netip.Addr) (routers []uplink.Hop) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.paths {
-		if p.vip == addr && p.mustAnswer && p.family.Has(addr) && (p.From == addr || !p.From.IsValid()) {
+		mustAnswerVIP := p.vip == addr && p.mustAnswer && p.family.Has(addr)
+		if mustAnswerVIP && (p.From == addr || !p.From.IsValid()) {
 			routers = append(routers, uplink.Hop{Index: p.index, Router: p.Hop})
 		}
 	}
@@ -137,7 +138,8 @@ func (w *Watch) RoutersWithOwnAddr(addr netip.Addr) (routers []Router) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.paths {
-		if own := cmp.Or(p.ownAddr, p.ownAddr6); p.vip == addr && p.mustAnswer && p.From == addr && own.IsValid() {
+		mustAnswerVIP := p.vip == addr && p.mustAnswer && p.From == addr
+		if own := cmp.Or(p.ownAddr, p.ownAddr6); mustAnswerVIP && own.IsValid() {
 			routers = append(routers, Router{p.hop(), own})
 		}
 	}

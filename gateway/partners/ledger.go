@@ -96,8 +96,8 @@ func (l *ledger) entryOf(t target) (best *cluster.Destination) {
 	}
 	for i := range route.Destinations {
 		d := &route.Destinations[i]
-		if d.CIDR.Contains(t.to.Addr()) && d.Matches(t.to.Addr(), cluster.TCP, t.to.Port()) &&
-			(best == nil || d.CIDR.Bits() > best.CIDR.Bits()) {
+		matches := d.CIDR.Contains(t.to.Addr()) && d.Matches(t.to.Addr(), cluster.TCP, t.to.Port())
+		if matches && (best == nil || d.CIDR.Bits() > best.CIDR.Bits()) {
 			best = d
 		}
 	}

@@ -273,7 +273,8 @@ func (ev *evaluator) adoptOthersFailures(now time.Time) {
 	lacking := map[string]int{} // by gateway
 	for _, m := range ev.members() {
 		theirs := news.Of(m)
-		if m.Self || m.Name == "" || m.Advert == "" || theirs.NoVerdicts {
+		isOtherMember := !m.Self && m.Name != ""
+		if !isOtherMember || m.Advert == "" || theirs.NoVerdicts {
 			continue
 		}
 		ev.ledger.adopt(func(source netip.Addr) bool { return holders[ev.env.Blocks.VIP(source)] == m.Name }, theirs.Failing, now)

@@ -103,7 +103,8 @@ func (p *replicator) run(ctx context.Context) error {
 			p.reelected.Kick()
 		}
 		// If the holder was unknown for a while and the same one is back, no case above has told the audit log.
-		if holderUnknown && elected.holder == current.holder && (elected.holder != p.mirror.Name || s.Role == election.Holder) {
+		isActive := elected.holder != p.mirror.Name || s.Role == election.Holder
+		if holderUnknown && elected.holder == current.holder && isActive {
 			holderUnknown = false
 			p.mirror.audit.SetHolder(p.scope.VIP, elected.holder)
 		}
@@ -416,7 +417,8 @@ func (p *replicator) problem() string {
 // rejectsEntries reports whether the kernel has rejected entries within problemWindow. On a standby, it also reports true for
 // as long as the entries for which the table had no room are missing. The caller holds p.mu.
 func (p *replicator) rejectsEntries() bool {
-	return p.tableWasFull && p.publisher.feed.Load() == nil || !p.rejectedAt.IsZero() && time.Since(p.rejectedAt) < problemWindow
+	rejectedLately := !p.rejectedAt.IsZero() && time.Since(p.rejectedAt) < problemWindow
+	return (p.tableWasFull && p.publisher.feed.Load() == nil) || rejectedLately
 }
 
 // refetchIfRoom fetches the entries for which the table had no room, once the table is less than 80% full.

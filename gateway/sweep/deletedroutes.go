@@ -46,7 +46,8 @@ type remappedEntry struct {
 func (s *Sweeper) saveRemapped(e *conntrack.Entry) {
 	isRemapped := !e.Callback() && e.Reply.DstPort != e.Original.SrcPort // a callback is an inbound connection
 	// The entry is not worth saving if its pod has gone or been replaced since the last sweep (podGone).
-	if isRemapped && e.Open() && e.Timeout > 0 && !s.change.podGone(e.Pod()) {
+	isLive := e.Open() && e.Timeout > 0
+	if isRemapped && isLive && !s.change.podGone(e.Pod()) {
 		s.remapped = append(s.remapped, remappedEntry{entry: *e, pod: s.change.Owners[e.Pod()], deleted: time.Now()})
 	}
 }

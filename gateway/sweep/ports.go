@@ -16,7 +16,8 @@ type freedPorts map[conntrack.Tuple]bool
 
 // add records an entry that is being deleted, if it is an established outbound UDP flow that had kept its source port.
 func (f freedPorts) add(e *conntrack.Entry) {
-	if e.Original.Protocol == unix.IPPROTO_UDP && e.Status&conntrack.Assured != 0 && e.Reply.DstPort == e.Original.SrcPort && !e.Callback() {
+	isEstablishedUDP := e.Original.Protocol == unix.IPPROTO_UDP && e.Status&conntrack.Assured != 0
+	if isEstablishedUDP && e.Reply.DstPort == e.Original.SrcPort && !e.Callback() {
 		f[e.Reply] = true
 	}
 }
@@ -30,7 +31,8 @@ func (f freedPorts) reassign(zone uint16, affectedPods map[netip.Addr]bool) erro
 	_, err := conntrack.Filter{Zone: zone}.Forget(func(e *conntrack.Entry) bool {
 		wanted := e.Reply
 		wanted.DstPort = e.Original.SrcPort
-		wantsFreedPort := e.Zone == zone && e.Status&conntrack.SeenReply == 0 && wanted != e.Reply && f[wanted]
+		isUnanswered := e.Zone == zone && e.Status&conntrack.SeenReply == 0
+		wantsFreedPort := isUnanswered && wanted != e.Reply && f[wanted]
 		if wantsFreedPort {
 			affectedPods[e.Pod()] = true
 		}

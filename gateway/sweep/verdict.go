@@ -58,8 +58,9 @@ func (c *Change) podGone(addr netip.Addr) bool {
 
 // concernsAllPods reports whether the change can end connections of any pod, and not only those of the pods that have changed.
 func (c *Change) concernsAllPods() bool {
-	return c.Former == nil || c.Search || c.MayRevoke || c.Abandoned != nil || len(c.ChangedIDs)+len(c.Readdressed) > 0 ||
-		!cluster.AllowSameConnections(c.Before.Callbacks, c.After.Callbacks)
+	mustSearch := c.Former == nil || c.Search || c.MayRevoke
+	routesChanged := c.Abandoned != nil || len(c.ChangedIDs)+len(c.Readdressed) > 0
+	return mustSearch || routesChanged || !cluster.AllowSameConnections(c.Before.Callbacks, c.After.Callbacks)
 }
 
 // verdictFunc returns a pure function that gives an entry its verdict and its route's ID. In a cloud, the kernel may SNAT to a
@@ -87,6 +88,7 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 				hasRoute = false
 			}
 		}
+		isDeselected := func() bool { return !c.After.Selects(name, e.Pod()) && c.Owners[e.Pod()] != cluster.Owner{} }
 		switch {
 		case e.Zone != c.Zone: // not the gateway's entry
 		case revoked && !hasRoute, blocksServiceCaller(c.After.Callbacks, e), c.abandoned(e), hasRemovedSource(e, c.Readdressed[route]):
@@ -97,7 +99,7 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 			return end, route
 		case route != snat.RouteOf(e.Mark):
 			return renumber, route
-		case c.Search && outbound && !c.After.Selects(name, e.Pod()) && c.Owners[e.Pod()] != cluster.Owner{}:
+		case c.Search && outbound && isDeselected():
 			return deselect, route
 		}
 		return keep, route
@@ -163,5 +165,6 @@ func blocksServiceCaller(callbacks []cluster.PlannedCallback, e *conntrack.Entry
 // may never end by itself. If a route changes its VIP, the pod's agent ends the flow. But the agent does not if the route only
 // changes to another address of the same VIP's block. If the route's egress IPs are unchanged, the caller passes the zero r.
 func hasRemovedSource(e *conntrack.Entry, r cluster.PlannedRoute) bool {
-	return r.Name != "" && cluster.Protocol(e.Original.Protocol) == cluster.UDP && e.Status&conntrack.SeenReply == 0 && !slices.Contains(r.EgressIPs(), e.VIP())
+	isUnansweredUDP := cluster.Protocol(e.Original.Protocol) == cluster.UDP && e.Status&conntrack.SeenReply == 0
+	return r.Name != "" && isUnansweredUDP && !slices.Contains(r.EgressIPs(), e.VIP())
 }

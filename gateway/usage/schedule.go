@@ -89,7 +89,8 @@ func (c *Census) dumpAndRefresh(now time.Duration, exiting bool, visit func(*con
 	}
 	every := timeouts.RefreshEvery()
 	// c.refreshed is the time of the last refresh. c.nextRefresh is 0 only before the first dump, which refreshes too.
-	refreshes := refreshErr == nil && (exiting || now-c.refreshed >= every/2 || c.nextRefresh == 0)
+	isRefreshDue := exiting || now-c.refreshed >= every/2 || c.nextRefresh == 0
+	refreshes := refreshErr == nil && isRefreshDue
 	if _, err := (conntrack.Filter{Zone: c.env.SNAT.Zone}).Dump(func(e *conntrack.Entry) bool {
 		if refreshes {
 			refresh.See(e) // queues a new timeout if the entry needs one; Finish writes the rest

@@ -36,10 +36,12 @@ func (c *Census) currentTally(ctx context.Context, now time.Duration) (*tally, e
 		activity += c.cfg.Changes()
 	}
 	// Only the table's size shows the entries that other software has inserted.
-	if t := c.idleTally; t != nil && known && t.lull.Lasts(activity) && entries < t.entries+maxQuietConnections {
+	last := c.idleTally
+	wasIdle := last != nil && known && last.lull.Lasts(activity)
+	if wasIdle && entries < last.entries+maxQuietConnections {
 		c.refreshed = now
 		c.nextRefresh = now + timeouts.RefreshEvery()
-		return t, nil
+		return last, nil
 	}
 	c.idleTally = nil
 	t := &tally{

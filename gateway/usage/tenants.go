@@ -109,8 +109,9 @@ func (t *tenants) countResult() countResult {
 func (t *tenants) pollInterval(growing bool) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	mayReachLimit := t.limitsApply && growing
 	switch {
-	case len(t.last.restrictions) > 0 || t.last.hidesGrowth || (t.limitsApply && growing):
+	case len(t.last.restrictions) > 0 || t.last.hidesGrowth || mayReachLimit:
 		return fastPollEvery
 	case t.limitsApply:
 		return reviewEvery
@@ -131,7 +132,9 @@ func (t *tenants) countIsDue(cost, sinceCount time.Duration, grown int) bool {
 	// A restriction that rejects is reviewed often, to be lifted soon.
 	review := t.last.rejects() || (t.tenantsChanged && t.limitsApply)
 	// After the usual pause, count if growth could go unseen, if a pod may have reached its limit, or if a review is due.
-	return sinceCount >= restFactor*cost && (t.last.hidesGrowth || grown >= t.last.limitRoom || (review && sinceCount >= reviewEvery))
+	isReviewDue := review && sinceCount >= reviewEvery
+	isNeeded := t.last.hidesGrowth || grown >= t.last.limitRoom || isReviewDue
+	return sinceCount >= restFactor*cost && isNeeded
 }
 
 func conntrackCount() (int, error) { return sysctl.Int("net/netfilter/nf_conntrack_count") }
@@ -150,5 +153,6 @@ func readConntrack() (snat.Conntrack, error) {
 func reusesPorts(release string) bool {
 	var major, minor int
 	_, err := fmt.Sscanf(release, "%d.%d", &major, &minor)
-	return err == nil && (major > 6 || (major == 6 && minor >= 5))
+	isRecentEnough := major > 6 || (major == 6 && minor >= 5)
+	return err == nil && isRecentEnough
 }

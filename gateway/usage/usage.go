@@ -191,7 +191,8 @@ func (c *Census) awaitNextCount(ctx context.Context, cost time.Duration, entries
 		//   - The regular count is overdue, and this gateway has got a VIP meanwhile. As a standby it saw no packets, so it may
 		//     have taken a busy VIP for a quiet one.
 		//   - An early count is due.
-		if now >= min(nextReviewAt, c.nextRefresh) || (now >= c.nextRegularAt && c.gotVIPSince(began)) || c.tenants.countIsDue(cost, now-began, entriesAdded) {
+		hasNewVIP := func() bool { return now >= c.nextRegularAt && c.gotVIPSince(began) }
+		if now >= min(nextReviewAt, c.nextRefresh) || hasNewVIP() || c.tenants.countIsDue(cost, now-began, entriesAdded) {
 			return
 		}
 	}

@@ -99,7 +99,9 @@ func (l *loss) blocked() bool {
 // drops, and one of three cases: the drops have no digest yet, no packet passes, or this reading had no new drop. So a firewall
 // that keeps dropping only some packets costs no further digests.
 func (l *loss) needsRulesDigest(now time.Time) bool {
-	return l.dropCount != l.ignoredDrops && (l.digestAtDrop == 0 || l.blocked() || !l.lastDropAt.Equal(now))
+	hasReportedDrops := l.dropCount != l.ignoredDrops
+	mayHaveChanged := l.digestAtDrop == 0 || l.blocked() || !l.lastDropAt.Equal(now)
+	return hasReportedDrops && mayHaveChanged
 }
 
 // forgetIfRulesChanged forgets the drops once they have ended and the rules have changed. The change counts as a repair, because

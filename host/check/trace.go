@@ -35,7 +35,9 @@ type Kernel struct {
 func Endpoint(packet cluster.Packet) (to netip.AddrPort) {
 	_, _ = conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {
 		o, r := e.Original, e.Reply
-		if e.Zone == 0 && o.Dst == packet.Dst && o.DstPort == packet.Port && o.Protocol == uint8(packet.Protocol) && (r.Src != o.Dst || r.SrcPort != o.DstPort) {
+		isOfPacket := o.Dst == packet.Dst && o.DstPort == packet.Port && o.Protocol == uint8(packet.Protocol)
+		isDNATed := r.Src != o.Dst || r.SrcPort != o.DstPort
+		if e.Zone == 0 && isOfPacket && isDNATed {
 			to = netip.AddrPortFrom(r.Src, r.SrcPort)
 		}
 		return false
@@ -74,7 +76,8 @@ func (k Kernel) Collect(ctx context.Context, c *trace.Common, packet cluster.Pac
 	answered := map[netip.Addr]bool{}
 	concerns := func(e *conntrack.Entry) bool {
 		o, r := e.Original, e.Reply // the reply tuple has the endpoint if the pod dialled a Service
-		if e.Zone != k.Zone || o.Protocol != uint8(packet.Protocol) || r.SrcPort != packet.Port || !slices.Contains(c.View.Addrs, o.Src) {
+		isToPort := o.Protocol == uint8(packet.Protocol) && r.SrcPort == packet.Port
+		if e.Zone != k.Zone || !isToPort || !slices.Contains(c.View.Addrs, o.Src) {
 			return false
 		}
 		answered[r.Src] = answered[r.Src] || answerArrived(*e)

@@ -189,7 +189,8 @@ func (b *Cache) RecordAnswer(name string, answer Answer, now time.Time) (changed
 	n.next = now.Add(min(max(time.Duration(ttl)*time.Second, shortestRefresh), longestRefresh))
 	// The entry has changed if its CNAME targets differ, or if a failure has ended. A new TTL counts only while the name has no
 	// addresses.
-	changed = n.setTargets(answer.Targets, now) || n.Failure != "" || n.TTL != ttl && len(n.Addresses) == 0
+	hasNewTTL := func() bool { return n.TTL != ttl && len(n.Addresses) == 0 }
+	changed = n.setTargets(answer.Targets, now) || n.Failure != "" || hasNewTTL()
 	n.Failure, n.Since, n.TTL = "", time.Time{}, ttl
 	for i := range n.Addresses {
 		a := &n.Addresses[i]
@@ -383,7 +384,9 @@ func (b Cache) Equal(other Cache) bool {
 
 // Equal is Cache.Equal for one name.
 func (n *Name) Equal(c *Name) bool {
-	return n.TTL == c.TTL && n.Failure == c.Failure && n.Since.Equal(c.Since) && n.LastQueried.Equal(c.LastQueried) && sameTargets(n.Targets, c.Targets) &&
+	sameResult := n.TTL == c.TTL && n.Failure == c.Failure && n.Since.Equal(c.Since)
+	sameUse := n.LastQueried.Equal(c.LastQueried) && sameTargets(n.Targets, c.Targets)
+	return sameResult && sameUse &&
 		slices.EqualFunc(n.Addresses, c.Addresses, func(a, c Address) bool {
 			return a.Addr == c.Addr && a.Since.Equal(c.Since) && a.Last.Equal(c.Last)
 		})

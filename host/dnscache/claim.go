@@ -92,8 +92,8 @@ func (c Claim) Family() Family {
 
 // Confirms reports whether the cache entry has all addresses and CNAME targets of the claim. n may be nil.
 func (n *Name) Confirms(c Claim, now time.Time) bool {
-	return n != nil && len(n.Addresses) > 0 && n.HasTargets(c.Targets) &&
-		!slices.ContainsFunc(c.Addrs, func(a netip.Addr) bool { return !n.MayOffer(a, now) })
+	hasTargets := n != nil && len(n.Addresses) > 0 && n.HasTargets(c.Targets)
+	return hasTargets && !slices.ContainsFunc(c.Addrs, func(a netip.Addr) bool { return !n.MayOffer(a, now) })
 }
 
 // HasTargets reports whether the name leads, or has led, to all the targets. n may be nil.

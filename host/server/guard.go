@@ -120,7 +120,9 @@ var errLocalProgramOnly = errors.New("a change must be requested from the gatewa
 //   - a safe Host, because another site may make its own name resolve to this host (DNS rebinding)
 func localProgramOnly(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if !fromThisHost(r) || !isSafeHostHeader(r.Host) || r.Header.Get(HandoverHeader) == "" || r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
+		isFromBrowser := r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
+		isLocal := fromThisHost(r) && isSafeHostHeader(r.Host)
+		if !isLocal || r.Header.Get(HandoverHeader) == "" || isFromBrowser {
 			http.Error(w, errLocalProgramOnly.Error(), http.StatusForbidden)
 			return
 		}
@@ -143,7 +145,8 @@ func refuseRebinding(next http.Handler) http.HandlerFunc {
 // fromThisHost reports whether a request originates on this host. A request that a local proxy forwards counts as
 // remote.
 func fromThisHost(r *http.Request) bool {
-	return local(r) && r.Header.Get("X-Forwarded-For") == "" && r.Header.Get("Forwarded") == "" && r.Header.Get("Via") == ""
+	isProxied := r.Header.Get("X-Forwarded-For") != "" || r.Header.Get("Forwarded") != "" || r.Header.Get("Via") != ""
+	return local(r) && !isProxied
 }
 
 // isSafeHostHeader reports whether a Host header is an IP address, localhost or this host's own name: no other site controls

@@ -95,9 +95,7 @@ func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 	switch {
 	case len(h.Connections) == 0 && len(unanswered) > 0:
 		found = fmt.Sprintf("%d went into the tunnel to %s, and none came out of it", len(unanswered), remote)
-	// Path is the result of the agent's own test of the tunnel. The next case applies if that test has run, and neither a ping
-	// (LargestReturned is its size) nor a TCP connection got through.
-	case len(h.Connections) == 0 && w.Agent.Path != nil && w.Agent.Path.LargestReturned == 0 && !w.Agent.Path.TCPConnected && w.Agent.Path.Error == "":
+	case len(h.Connections) == 0 && w.nothingCrossesTunnel():
 		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", remote)
 	// The next case applies if the holder has seen a reply that the pod's node has not.
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):
@@ -107,4 +105,13 @@ func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 	}
 	w.add(Wrong, found, "tunnel packets arrive at the other end",
 		fmt.Sprintf("allow the tunnel's UDP port (4793 by default) from %s to %s in both hosts' firewalls and in the network, which must also carry the VIP; then make the pod reconnect", sender, receiver))
+}
+
+// nothingCrossesTunnel reports whether the agent has tested the tunnel, and neither a ping nor a TCP connection got through.
+func (w *walk) nothingCrossesTunnel() bool {
+	path := w.Agent.Path
+	if path == nil || path.Error != "" {
+		return false
+	}
+	return path.LargestReturned == 0 && !path.TCPConnected
 }

@@ -77,10 +77,11 @@ func (w *walk) checkEcho(e Echo, vip netip.Addr) {
 	}
 	saw := fmt.Sprintf("the echo service at %s saw %s, which does not count", e.Address.Addr(), e.SeenSource)
 	fixRoute := "add " + e.Address.Addr().String() + " to the route's destinations for this test, or probe a host of the route that runs sallyport reflect"
+	expectsVIP := vip.IsValid() && e.EgressIP == vip
 	switch {
 	case !e.Connected || e.Error != "":
 		w.add(Note, "the request to the echo service failed: "+e.Error, "an answer", fixService)
-	case !e.SeenSource.IsValid() && len(e.PossibleSources) > 0 && vip.IsValid() && e.EgressIP == vip:
+	case !e.SeenSource.IsValid() && len(e.PossibleSources) > 0 && expectsVIP:
 		w.add(Note, fmt.Sprintf("the echo service's answer has the addresses %v, but not the VIP", e.PossibleSources), vip.String(),
 			"look for another NAT between the gateway and the service, or give --echo-url a service that answers with only its client's address")
 	case !e.SeenSource.IsValid() && len(e.PossibleSources) > 0:

@@ -41,7 +41,8 @@ func Destination(text string) (cluster.Packet, error) {
 		protocol, known = cluster.TCP, true
 	}
 	to, err := netip.ParseAddrPort(at)
-	if err != nil || !known || to.Port() == 0 || to.Addr().Zone() != "" {
+	isUsable := to.Port() != 0 && to.Addr().Zone() == ""
+	if err != nil || !known || !isUsable {
 		return cluster.Packet{}, fmt.Errorf("destination %s: give ADDRESS:PORT, [IPV6ADDRESS]:PORT, HOSTNAME:PORT, or one of them with /udp", text)
 	}
 	return cluster.Packet{Dst: to.Addr().Unmap(), Protocol: protocol, Port: to.Port()}, nil
@@ -53,7 +54,8 @@ func Host(text string) (name, rest string, is bool) {
 	name, rest, is = strings.Cut(text, ":")
 	name = strings.ToLower(strings.TrimSuffix(name, "."))
 	_, err := netip.ParseAddr(name)
-	return name, ":" + rest, is && err != nil && !strings.ContainsAny(name, "[]/ ") && strings.Contains(name, ".")
+	isHostname := err != nil && !strings.ContainsAny(name, "[]/ ") && strings.Contains(name, ".")
+	return name, ":" + rest, is && isHostname
 }
 
 // PodName parses "POD", "NAMESPACE/POD", "POD.NAMESPACE" or an address. It splits at the last dot, because a pod's name may

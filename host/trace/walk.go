@@ -78,8 +78,9 @@ func Walk(f Facts) Report {
 // whyUnproven says why no connection proves that the path works, or returns "" if one does. Correct rules are no proof: a
 // firewall or the partner may still reject the VIP.
 func (w *walk) whyUnproven() string {
+	probeWorked := w.Probe != nil && w.Probe.Connected && w.Probe.Error == ""
 	switch {
-	case w.sawWorkingConnection || (w.Probe != nil && w.Probe.Connected && w.Probe.Error == ""):
+	case w.sawWorkingConnection || probeWorked:
 		return ""
 	case w.Question.From.IsValid():
 		return "trace checks only the rules for a callback: connect from " + w.Question.From.String() + " to test it"
@@ -223,9 +224,10 @@ func (w *walk) selection() bool {
 	}
 	// Put first the route that the annotation most likely meant for this packet.
 	slices.SortStableFunc(badlyAnnotated, func(a, b cluster.RouteVerdict) int { return rank(a) - rank(b) })
+	annotatedRouteMatches := func() bool { return badlyAnnotated[0].Exists && badlyAnnotated[0].WhyNoMatch == "" }
 	switch {
 	// Blame the annotation if no usable route selects the pod, or if the annotated route has the destination.
-	case len(badlyAnnotated) > 0 && (len(selecting) == 0 || badlyAnnotated[0].Exists && badlyAnnotated[0].WhyNoMatch == ""):
+	case len(badlyAnnotated) > 0 && (len(selecting) == 0 || annotatedRouteMatches()):
 		c := badlyAnnotated[0]
 		if !c.Exists {
 			w.beginStep("selection", w.Agent.Node).add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist", c.SelectedBy, c.Route),

@@ -138,7 +138,8 @@ func prune(stored, manifest map[string]any, own, others fieldSets) {
 				continue
 			}
 		}
-		if (isWanted && len(owners) > 0) || (len(own) > 0 && len(others) == 0) {
+		isOnlyOurs := len(own) > 0 && len(others) == 0
+		if (isWanted && len(owners) > 0) || isOnlyOurs {
 			delete(stored, name)
 		}
 	}

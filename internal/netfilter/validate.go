@@ -45,7 +45,9 @@ func (t Table) Validate() error {
 				bad("classifier %s: source %s has class %d of %d", c.Name, s.Addr, s.Class, len(c.Classes))
 			}
 			// Fallback is the index of a second class plus 1, or 0 for none.
-			if s.Fallback < 0 || s.Fallback > len(c.Classes) || (s.Fallback > 0 && (c.Inbound || c.BeforeDNAT)) {
+			allowsNoFallback := c.Inbound || c.BeforeDNAT
+			isInRange := s.Fallback >= 0 && s.Fallback <= len(c.Classes)
+			if !isInRange || (s.Fallback > 0 && allowsNoFallback) {
 				bad("classifier %s: source %s cannot have the second class %d", c.Name, s.Addr, s.Fallback-1)
 			}
 			if i > 0 && c.Sources[i-1].compare(s) >= 0 {
@@ -86,7 +88,8 @@ func (t Table) Validate() error {
 			if hasDefault[r.Match.Unselected] {
 				bad("%s: classifier %s has a class for every source", at, r.Match.Unselected)
 			}
-			if len(r.Match.Protocol) == 0 && (r.Match.DstPort != 0 || r.Match.SrcPorts != Ports{} || r.Match.SrcPortIn != nil || r.Match.NotSrcSocket != "") {
+			hasSrcPort := r.Match.SrcPorts != Ports{} || r.Match.SrcPortIn != nil || r.Match.NotSrcSocket != ""
+			if len(r.Match.Protocol) == 0 && (r.Match.DstPort != 0 || hasSrcPort) {
 				bad("%s: a port needs a protocol", at)
 			}
 			if r.Match.Percent > 99 {

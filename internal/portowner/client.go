@@ -23,7 +23,9 @@ func ClientUID(client, server netip.AddrPort) (int, error) {
 		from, to := procText(form(client.Addr()), client.Port()), procText(form(server.Addr()), server.Port())
 		for line := range strings.Lines(string(table)) {
 			// A closed socket has no inode, and the kernel may show it as root's.
-			if f := strings.Fields(line); len(f) > 9 && f[1] == from && f[2] == to && f[9] != "0" {
+			f := strings.Fields(line)
+			isOfConnection := len(f) > 9 && f[1] == from && f[2] == to
+			if isOfConnection && f[9] != "0" {
 				return strconv.Atoi(f[7])
 			}
 		}

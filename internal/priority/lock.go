@@ -57,7 +57,8 @@ func programMappings(root fs.FS) (mappings []mapping, err error) {
 		var m mapping
 		var mode, skipped, file string
 		_, err := fmt.Sscanf(line, "%x-%x %s %s %s %s %s", &m.start, &m.end, &mode, &skipped, &skipped, &skipped, &file)
-		if err == nil && strings.HasPrefix(mode, "r") && strings.HasSuffix(mode, "p") && strings.HasPrefix(file, "/") {
+		isPrivateAndReadable := strings.HasPrefix(mode, "r") && strings.HasSuffix(mode, "p")
+		if err == nil && isPrivateAndReadable && strings.HasPrefix(file, "/") {
 			mappings = append(mappings, m)
 		}
 	}

@@ -38,5 +38,6 @@ func Exposed(path string) bool {
 // others: 0o4 to read, or 0o1 to search.
 func permits(info fs.FileInfo, access fs.FileMode) bool {
 	sys, known := info.Sys().(*syscall.Stat_t)
-	return info.Mode()&access != 0 || info.Mode()&(access<<3) != 0 && (!known || sys.Gid != 0)
+	isRootsGroup := known && sys.Gid == 0
+	return info.Mode()&access != 0 || (info.Mode()&(access<<3) != 0 && !isRootsGroup)
 }

@@ -34,7 +34,8 @@ func distance(a, b string) int {
 				substitution++
 			}
 			row[j] = min(substitution, lastRow[j]+1, row[j-1]+1)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
+			areSwapped := func() bool { return a[i-1] == b[j-2] && a[i-2] == b[j-1] }
+			if i > 1 && j > 1 && areSwapped() {
 				row[j] = min(row[j], secondLastRow[j-2]+1)
 			}
 		}

@@ -74,7 +74,8 @@ func (a *Announcer) respond(r *responder) {
 		r.mu.Lock()
 		e := r.interfaceAddr
 		// Answer only if the kernel will not (NeedsAnswer), and only while this host's lease for the VIP lasts (fence.IsOpen).
-		mustAnswer := e != nil && q.For == e.Addr && a.host.NeedsAnswer(*e) && a.fence.IsOpen(e.Addr)
+		isForVIP := e != nil && q.For == e.Addr
+		mustAnswer := isForVIP && a.host.NeedsAnswer(*e) && a.fence.IsOpen(e.Addr)
 		if mustAnswer {
 			_ = a.host.Answer(*e, q) // after a failure, the neighbour asks again
 		}

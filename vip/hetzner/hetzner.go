@@ -106,7 +106,10 @@ func (m *Mover) CheckPermission(ctx context.Context) error {
 	if home, at := m.address.HomeLocation, m.server.Location; home != nil && at != nil && home.NetworkZone != at.NetworkZone {
 		return fmt.Errorf("the Floating IP is in the network zone %s, and the server %s in %s: run the gateways in the address's zone", home.NetworkZone, m.server.Name, at.NetworkZone)
 	}
-	if public := m.server.PublicNet; m.vip.Addr.Is4() && public.IPv4.IsUnspecified() || m.vip.Addr.Is6() && public.IPv6.IsUnspecified() {
+	public := m.server.PublicNet
+	lacksIPv4 := m.vip.Addr.Is4() && public.IPv4.IsUnspecified()
+	lacksIPv6 := m.vip.Addr.Is6() && public.IPv6.IsUnspecified()
+	if lacksIPv4 || lacksIPv6 {
 		return fmt.Errorf("the server %s has no Primary IP of the type %s, which a Floating IP needs: assign one to the server", m.server.Name, m.address.Type)
 	}
 	_, _, err := m.api.FloatingIP.Update(ctx, &m.address, hcloud.FloatingIPUpdateOpts{})

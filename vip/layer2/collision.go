@@ -37,13 +37,16 @@ func (h *Host) PrimaryAddrs(addrs []netip.Addr) ([]netip.Addr, error) {
 	hasEarlierAddr := map[onInterface]bool{} // interfaces on which an earlier address of the family was seen
 	for _, a := range all {
 		// Skip IPv6 link-local addresses, those of lo, those that failed duplicate address detection, and Sallyport's own.
-		if a.addr.Is6() && a.addr.IsLinkLocalUnicast() || a.index == lo.Attrs().Index || a.duplicate || h.addedBySallyport(a, addrs) {
+		isLocal := (a.addr.Is6() && a.addr.IsLinkLocalUnicast()) || a.index == lo.Attrs().Index
+		if isLocal || a.duplicate || h.addedBySallyport(a, addrs) {
 			continue
 		}
 		of := onInterface{FamilyOf(a.addr), a.index}
 		// An address is primary if it has a subnet. A /32 or /128 is primary too in two cases: it is the interface's first
 		// address, as clouds assign it, or it is an IPv6 address that expires, as one from DHCPv6 does.
-		if slices.Contains(addrs, a.addr) && !a.secondary && (a.bits < a.addr.BitLen() || !hasEarlierAddr[of] || a.addr.Is6() && a.expires) {
+		isLeasedIPv6 := a.addr.Is6() && a.expires
+		isPrimary := a.bits < a.addr.BitLen() || !hasEarlierAddr[of] || isLeasedIPv6
+		if slices.Contains(addrs, a.addr) && !a.secondary && isPrimary {
 			own = append(own, a.addr)
 		}
 		hasEarlierAddr[of] = true

@@ -43,7 +43,8 @@ func (h *Host) addEarlyRoute(e InterfaceAddr) (cleanUp func(), err error) {
 // retireEarlyRoute removes our route if the kernel has added its own, and reports whether the kernel has.
 func (h *Host) retireEarlyRoute(e InterfaceAddr) bool {
 	routes, err := h.links.RouteGet(e.Addr.AsSlice())
-	if err != nil || len(routes) == 0 || routes[0].Type != unix.RTN_LOCAL || routes[0].Protocol != unix.RTPROT_KERNEL {
+	isKernels := func(r netlink.Route) bool { return r.Type == unix.RTN_LOCAL && r.Protocol == unix.RTPROT_KERNEL }
+	if err != nil || len(routes) == 0 || !isKernels(routes[0]) {
 		return false
 	}
 	_ = h.links.RouteDel(earlyRoute(e.Addr, e.Index)) // it may be gone

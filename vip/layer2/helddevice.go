@@ -96,7 +96,8 @@ func (h *Host) ensureHeldDevice(vrf int) (*netlink.LinkAttrs, error) {
 // which is the VRF's index.
 func isHeldDevice(link netlink.Link, vrf int) bool {
 	device, is := link.(*netlink.Vxlan)
-	return is && device.FlowBased && device.Port == heldPort && device.VxlanId == vrf
+	isOurs := is && device.FlowBased && device.Port == heldPort
+	return isOurs && device.VxlanId == vrf
 }
 
 // onHeldDevice reports whether the address is on HeldDevice, or on its counterpart in a VRF.

@@ -49,7 +49,9 @@ func (h *Host) restoreRoutes(routes []netlink.Route) error {
 	for i := range routes {
 		r := &routes[i]
 		r.Flags &= int(netlink.FLAG_ONLINK) // only the kernel may set the other flags
-		if err := h.links.RouteAdd(r); err != nil && !errors.Is(err, unix.EEXIST) && !errors.Is(err, unix.ENETDOWN) && !errors.Is(err, unix.ENODEV) {
+		err := h.links.RouteAdd(r)
+		isNeedless := errors.Is(err, unix.EEXIST) || errors.Is(err, unix.ENETDOWN) || errors.Is(err, unix.ENODEV)
+		if err != nil && !isNeedless {
 			errs = append(errs, fmt.Errorf("restore route %s, which the kernel removed with its interface's last address: %w", r, err))
 		}
 	}

@@ -95,7 +95,9 @@ func (s *TCPSampler) Read() (all []Acknowledgement) {
 		}
 		const ack, reset = 0x10, 0x04
 		tcp := b[tcpOffset:]
-		if link, is := from.(*unix.SockaddrLinklayer); is && link.Pkttype == unix.PACKET_HOST && n >= tcpOffset+20 && tcp[13]&(ack|reset) == ack {
+		link, is := from.(*unix.SockaddrLinklayer)
+		isForThisHost := is && link.Pkttype == unix.PACKET_HOST
+		if isForThisHost && n >= tcpOffset+20 && tcp[13]&(ack|reset) == ack {
 			all = append(all, Acknowledgement{
 				Index: link.Ifindex, From: addrPort(source, tcp), To: addrPort(destination, tcp[2:]),
 				Seq: binary.BigEndian.Uint32(tcp[4:]), Ack: binary.BigEndian.Uint32(tcp[8:]),

@@ -145,7 +145,9 @@ func (a *AnswerListener) readARP() (answers []Answer) {
 		link, is := from.(*unix.SockaddrLinklayer)
 		// b is the ARP packet without its Ethernet header (RFC 826): the sender's MAC is at 8, its IP at 14, and the target's
 		// IP at 24.
-		if is && link.Pkttype != unix.PACKET_OTHERHOST && n >= 28 && binary.BigEndian.Uint16(b[2:]) == unix.ETH_P_IP && b[4] == 6 {
+		isForThisHost := is && link.Pkttype != unix.PACKET_OTHERHOST
+		isIPv4OverEthernet := n >= 28 && binary.BigEndian.Uint16(b[2:]) == unix.ETH_P_IP && b[4] == 6
+		if isForThisHost && isIPv4OverEthernet {
 			answers = append(answers, Answer{
 				Index: link.Ifindex, MAC: slices.Clone(b[8:14]), From: netip.AddrFrom4([4]byte(b[14:])), To: netip.AddrFrom4([4]byte(b[24:])),
 			})
@@ -164,7 +166,9 @@ func (a *AnswerListener) readNDP() (answers []Answer) {
 		messages, _ := unix.ParseSocketControlMessage(control[:controlSize])
 		// b is the advertisement, with its flags at 4 and its target at 8. The control message is an in6_pktinfo: the packet's
 		// destination address, then the interface's index.
-		if n >= 24 && b[0] == advertisement && b[4]&solicited != 0 && len(messages) == 1 && len(messages[0].Data) >= unix.SizeofInet6Pktinfo {
+		isSolicited := n >= 24 && b[0] == advertisement && b[4]&solicited != 0
+		hasPacketInfo := len(messages) == 1 && len(messages[0].Data) >= unix.SizeofInet6Pktinfo
+		if isSolicited && hasPacketInfo {
 			info := messages[0].Data
 			answers = append(answers, Answer{
 				Index: int(binary.NativeEndian.Uint32(info[16:])), From: netip.AddrFrom16([16]byte(b[8:])), To: netip.AddrFrom16([16]byte(info)),

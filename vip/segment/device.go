@@ -112,7 +112,9 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	}
 	// A larger MTU is wrong, once the wanted one is known (not 0). A smaller one is wrong unless the other program may have set
 	// it.
-	if mtu := s.mtu; (mtu != 0 && at.MTU > mtu) || (at.MTU < mtu && !s.toleratesMTU(at.MTU)) {
+	mtu := s.mtu
+	isTooLarge := mtu != 0 && at.MTU > mtu
+	if isTooLarge || (at.MTU < mtu && !s.toleratesMTU(at.MTU)) {
 		wrong(fmt.Sprintf("has the MTU %d instead of %d", at.MTU, mtu), func() error { return s.links.LinkSetMTU(link, mtu) })
 	}
 	if mac := MACOf(s.cfg.Local); !bytes.Equal(at.HardwareAddr, mac) {
@@ -243,7 +245,9 @@ func addrOf(ip net.IP) netip.Addr {
 func (s *Segment) removeRenamed(want *netlink.Vxlan) {
 	links, _ := s.links.LinkList()
 	for _, link := range links {
-		if have, is := link.(*netlink.Vxlan); is && have.Name != want.Name && have.Port == want.Port && bytes.Equal(have.HardwareAddr, want.HardwareAddr) {
+		have, is := link.(*netlink.Vxlan)
+		isRenamed := is && have.Name != want.Name
+		if isRenamed && have.Port == want.Port && bytes.Equal(have.HardwareAddr, want.HardwareAddr) {
 			_ = s.links.LinkDel(link)
 		}
 	}

@@ -140,7 +140,8 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 		noneRoutable := i < len(routes) && len(unroutable) == len(r.Destinations) &&
 			!slices.ContainsFunc(unroutable, func(dst netip.Prefix) bool { return !dst.IsSingleIP() && h.HasRouteWithin(dst) })
 		for _, dst := range unroutable {
-			partlyRoutable := len(unroutable) < len(r.Destinations) && dst.Bits() > 0 && !dst.IsSingleIP() && h.HasRouteWithin(dst)
+			isRange := dst.Bits() > 0 && !dst.IsSingleIP()
+			partlyRoutable := len(unroutable) < len(r.Destinations) && isRange && h.HasRouteWithin(dst)
 			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, PartlyRoutable: partlyRoutable, NoneRoutable: noneRoutable})
 		}
 	}

@@ -75,7 +75,8 @@ func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	//   - the interface is the default route's, and only the router differs;
 	//   - the shared table leaves some partners to the host's own routes.
 	for e := range exits {
-		if e.router.IsValid() && e != (exit{h.Default, h.Routers[h.Default]}) && (e.iface == h.Default || sharedTableOmitsPartners(plan)) {
+		hasOtherRouter := e.router.IsValid() && e != (exit{h.Default, h.Routers[h.Default]})
+		if hasOtherRouter && (e.iface == h.Default || sharedTableOmitsPartners(plan)) {
 			return true
 		}
 	}
@@ -101,7 +102,8 @@ func MayLeaveByWrongInterface(shared []Route, h Host) bool {
 	for vip, iface := range h.Interfaces {
 		// The host's routes can be wrong in three cases: the VIP has gateway=, it is not on the default route's interface, or
 		// several interfaces have a router.
-		if iface != "" && (h.ConfiguredRouters[vip].IsValid() || iface != h.Default || len(h.Routers) > 1) {
+		mayBeMisrouted := h.ConfiguredRouters[vip].IsValid() || iface != h.Default || len(h.Routers) > 1
+		if iface != "" && mayBeMisrouted {
 			return true
 		}
 	}

@@ -126,7 +126,9 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 	c.unsafe = true
 	// Without any cached address, the answer would end up empty, and the resolver would not ask again. So a CNAME or A query
 	// gets SERVFAIL, unless the response is truncated. Other types, including AAAA, get the empty answer.
-	if kind := c.Question[0].Qtype; noCachedAddrs && !c.Truncated && (kind == dns.TypeCNAME || kind == dns.TypeA) {
+	kind := c.Question[0].Qtype
+	failsIfEmpty := kind == dns.TypeCNAME || kind == dns.TypeA
+	if noCachedAddrs && !c.Truncated && failsIfEmpty {
 		c.fail()
 		return
 	}

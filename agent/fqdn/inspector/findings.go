@@ -61,7 +61,8 @@ func (f *Findings) record(m match, from source, o outcome) {
 	defer f.mu.Unlock()
 	key, now := hostKey{m.route.Name, m.Host}, time.Now()
 	before, found := f.unconfirmed[key]
-	seenBefore := found && before.name == m.name && before.from.server == from.server && now.Sub(before.last) < reportedFor
+	isSameAnswer := before.name == m.name && before.from.server == from.server
+	seenBefore := found && isSameAnswer && now.Sub(before.last) < reportedFor
 	if !o.unconfirmed.IsValid() {
 		if seenBefore {
 			delete(f.unconfirmed, key)

@@ -78,7 +78,8 @@ func matchHosts(hosts []fqdnDestination, candidates []string) (found []match) {
 // coveredByCIDR reports whether the same route also has a CIDR destination that covers the address and h's ports.
 func (h fqdnDestination) coveredByCIDR(addr netip.Addr) bool {
 	return slices.ContainsFunc(h.route.Destinations, func(d cluster.Destination) bool {
-		return d.CIDR.Contains(addr) && (len(d.Ports) == 0 || slices.Equal(d.Ports, h.Ports)) &&
+		coversPorts := len(d.Ports) == 0 || slices.Equal(d.Ports, h.Ports)
+		return d.CIDR.Contains(addr) && coversPorts &&
 			!slices.ContainsFunc(d.Except, func(except netip.Prefix) bool { return except.Contains(addr) })
 	})
 }

@@ -210,7 +210,8 @@ func (c *inspection) neededLookups(sets []*addressSet) (claims []pendingLookup) 
 	now := time.Now()
 	for _, set := range sets {
 		for _, m := range set.matches {
-			if len(set.addrs) == 0 && len(m.chain) == 1 && set.kind != dns.TypeA && set.kind != dns.TypeAAAA {
+			isOfAddresses := set.kind == dns.TypeA || set.kind == dns.TypeAAAA
+			if len(set.addrs) == 0 && len(m.chain) == 1 && !isOfAddresses {
 				continue // the set has neither an address nor a CNAME target to confirm
 			}
 			n := c.names.Steered(m.route.VIP(), m.name)

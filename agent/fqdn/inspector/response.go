@@ -29,7 +29,8 @@ type response struct {
 // where the message is cut off: a resolver may use the other records, so they must be inspected.
 func parse(message []byte) *response {
 	r := &response{size: len(message), targetOf: map[string]string{}, aliasOf: map[string]string{}}
-	if len(message) < headerSize || r.Unpack(message[:headerSize]) != nil || !r.Response || r.Opcode != dns.OpcodeQuery {
+	hasHeader := len(message) >= headerSize && r.Unpack(message[:headerSize]) == nil
+	if !hasHeader || !r.Response || r.Opcode != dns.OpcodeQuery {
 		return nil
 	}
 	u16 := func(at int) uint16 { return binary.BigEndian.Uint16(message[at:]) }

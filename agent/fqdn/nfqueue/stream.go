@@ -206,7 +206,12 @@ func (s *stream) replace(p packet, messages []message, verdicts []inspector.Verd
 // beginsResponse reports whether a segment can be the beginning of a DNS response. It must hold either the 2-byte length field
 // alone, or that field and then a DNS header with the QR bit, the opcode QUERY and one question.
 func beginsResponse(payload []byte) bool {
-	return len(payload) == lengthSize || len(payload) >= lengthSize+6 && payload[lengthSize+2]&0xf8 == 0x80 && be.Uint16(payload[lengthSize+4:]) == 1
+	if len(payload) < lengthSize+6 {
+		return len(payload) == lengthSize
+	}
+	answersQuery := payload[lengthSize+2]&0xf8 == 0x80
+	questions := be.Uint16(payload[lengthSize+4:])
+	return answersQuery && questions == 1
 }
 
 // pad returns the message in exactly size bytes, or nil if it has more. The sequence numbers of a stream must not shift.

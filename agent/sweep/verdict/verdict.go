@@ -113,8 +113,9 @@ func Of(c *Change, e *conntrack.Entry) Verdict {
 func DependsOnHolderEntry(c *Change, e *conntrack.Entry) bool {
 	policyRoute, hasPolicyRoute := c.PolicyRoutes[c.MarkOf(e)]
 	_, outbound := c.Owners[e.Original.Src]
-	return hasPolicyRoute && !policyRoute.Gone && outbound && (e.Open() || !isTCP(e) && answered(e)) &&
-		!slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP)
+	isSteered := hasPolicyRoute && !policyRoute.Gone && outbound
+	isLive := e.Open() || (!isTCP(e) && answered(e))
+	return isSteered && isLive && !slices.Contains(steeringOf(c.After, e).pool, policyRoute.VIP)
 }
 
 func isTCP(e *conntrack.Entry) bool { return e.Original.Protocol == unix.IPPROTO_TCP }

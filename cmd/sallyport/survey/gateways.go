@@ -79,7 +79,8 @@ func (gs Gateways) Survivor(name string) (Member, error) {
 		}
 	}
 	for _, g := range gs {
-		if g.Pod == name || g.Node == name || (name == "" && len(gs) == 1) {
+		isTheOnlyOne := name == "" && len(gs) == 1
+		if g.Pod == name || g.Node == name || isTheOnlyOne {
 			return g, nil
 		}
 	}

@@ -145,7 +145,8 @@ func (r release) whyNoPods(searched string) string {
 	agents, _ := r.workload("agent")
 	gateways, _ := r.workload("gateway")
 	// removed means that the workloads are certainly gone. r.Complete says that all lists could be read from the API server.
-	removed := r.Complete && agents == nil && gateways == nil && r.cleanupDaemonSet() == nil
+	hasNoWorkloads := agents == nil && gateways == nil && r.cleanupDaemonSet() == nil
+	removed := r.Complete && hasNoWorkloads
 	switch {
 	case searched != r.namespace && !removed:
 		return "according to the CRD, the Helm release is in namespace " + r.namespace + ": leave out --namespace"

@@ -88,5 +88,6 @@ func ownedByChartWorkload(p *corev1.Pod) bool {
 	component := p.Labels[componentLabel]
 	kind := map[string]string{"gateway": "StatefulSet", "agent": "DaemonSet"}[component]
 	owner := metav1.GetControllerOf(p)
-	return owner != nil && owner.Kind == kind && strings.HasPrefix(owner.APIVersion, "apps/") && strings.HasSuffix(owner.Name, "-"+component)
+	isWorkload := owner != nil && owner.Kind == kind && strings.HasPrefix(owner.APIVersion, "apps/")
+	return isWorkload && strings.HasSuffix(owner.Name, "-"+component)
 }

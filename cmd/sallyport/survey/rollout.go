@@ -39,7 +39,8 @@ func (r release) stoppedRollout(now time.Time) []cluster.Problem {
 	// An Outside gateway runs outside the cluster, so the rollout does not concern it.
 	isOld := func(m Member) bool { return !m.Outside && m.revision != set.Status.UpdateRevision }
 	stopped := slices.IndexFunc(gateways, func(m Member) bool {
-		return !m.Outside && !isOld(m) && !m.Ready && now.Sub(m.created) > rolloutTimeout
+		isOverdue := !m.Ready && now.Sub(m.created) > rolloutTimeout
+		return !m.Outside && !isOld(m) && isOverdue
 	})
 	if stopped < 0 || !slices.ContainsFunc(gateways, isOld) {
 		return nil

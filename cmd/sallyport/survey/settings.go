@@ -24,7 +24,9 @@ func FetchSettings(ctx context.Context, c Config, cluster Installation, forwarde
 	newest := pods[0]
 	for _, p := range pods {
 		own, other := p.Labels[componentLabel], newest.Labels[componentLabel]
-		if (own == "gateway" && other != own) || (own == other && p.CreationTimestamp.After(newest.CreationTimestamp.Time)) {
+		isFirstGateway := own == "gateway" && other != own
+		isNewer := own == other && p.CreationTimestamp.After(newest.CreationTimestamp.Time)
+		if isFirstGateway || isNewer {
 			newest = p
 		}
 	}

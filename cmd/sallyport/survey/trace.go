@@ -208,8 +208,7 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 	}
 	for _, t := range targets {
 		a := t.answer.Agent
-		// Prefer an agent that knows the pod, and among those the agent of the pod's own node.
-		if a != nil && (facts.Agent == nil || a.View.Found && (!facts.Agent.View.Found || a.View.Node == a.Node)) {
+		if a != nil && (facts.Agent == nil || knowsPodBetter(a, facts.Agent)) {
 			facts.Agent = a
 		}
 	}
@@ -236,6 +235,11 @@ func gather(ctx context.Context, q trace.Question, timeout time.Duration, target
 		}
 	}
 	return facts
+}
+
+// knowsPodBetter prefers an agent that knows the pod, and among those the agent of the pod's own node.
+func knowsPodBetter(a, than *trace.Agent) bool {
+	return a.View.Found && (!than.View.Found || a.View.Node == a.Node)
 }
 
 // ask fetches the path from all targets concurrently, and stores the response or the error in each.

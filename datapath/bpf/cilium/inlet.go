@@ -52,7 +52,11 @@ func ensureInlet(name, alias string, number byte) (uint32, error) {
 	}
 	attrs := l.Attrs()
 	acceptsLocal := name == steer.ResponseInlet // the DNS server may be the node itself
-	if attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias && !sysctlDiffers(name, "rp_filter", 2) && (!acceptsLocal || !sysctlDiffers(name, "accept_local", 1)) {
+	isOursAndUp := attrs.Flags&net.FlagUp != 0 && attrs.Alias == alias
+	hasSysctls := func() bool {
+		return !sysctlDiffers(name, "rp_filter", 2) && (!acceptsLocal || !sysctlDiffers(name, "accept_local", 1))
+	}
+	if isOursAndUp && hasSysctls() {
 		return uint32(attrs.Index), nil
 	}
 	settings := []sysctl.Setting{sysctl.LooseRPFilter}

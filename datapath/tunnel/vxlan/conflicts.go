@@ -53,8 +53,10 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 	//   - 5333 to 5362, for inbound connections
 	outward := a.cfg.Outward(inet.IPv4, nil)
 	for _, r := range rules {
-		isOutward := outward.FirstTable <= r.Table && r.Table <= outward.LastTable && !r.Nop
-		if r.protocol == tunnel.Protocol && (r.Table == firstTable || isOutward || replyTable < r.Table && r.Table <= replyTable+a.cfg.Marks.ReplySlot()) {
+		isOutward := outward.HasTable(r.Table) && !r.Nop
+		isAfterReplyTable := replyTable < r.Table && r.Table <= replyTable+a.cfg.Marks.ReplySlot()
+		isOurTable := r.Table == firstTable || isOutward || isAfterReplyTable
+		if r.protocol == tunnel.Protocol && isOurTable {
 			lastTable, priorities = max(lastTable, r.Table), append(priorities, r.Priority)
 		}
 	}

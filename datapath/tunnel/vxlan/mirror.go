@@ -142,8 +142,9 @@ func (m *mirror) applyRouteEvent(e *kernelRoute, h netlink.Header) {
 	at, exists := slices.BinarySearchFunc(m.routes, e.key, func(e *kernelRoute, k key) int { return e.key.compare(k) })
 	several := exists && at+1 < len(m.routes) && m.routes[at+1].key == e.key
 	replaces := h.Flags&unix.NLM_F_REPLACE != 0
+	hasTOS := !e.noTOS || (exists && !m.routes[at].noTOS)
 	switch {
-	case several || !e.noTOS || exists && !m.routes[at].noTOS:
+	case several || hasTOS:
 		// The key has several routes, or may have: a route with a TOS (!noTOS) can exist beside one without. Only the kernel
 		// knows their order, so read the routes again.
 		m.routes = nil

@@ -43,7 +43,7 @@ func (a *Applier) Reserve(ctx context.Context, marks tunnel.Marks, planFor func(
 		plan, err := planFor(marks)
 		var reqs []request
 		for _, r := range list { // delete first: a new reservation may be for the same slot
-			if r.ReservedFor.IsValid() && plan.FirstTable <= r.Table && r.Table <= plan.LastTable && !slices.Contains(plan.Rules, r.Rule) {
+			if r.ReservedFor.IsValid() && plan.HasTable(r.Table) && !slices.Contains(plan.Rules, r.Rule) {
 				reqs = append(reqs, deleteRule(r))
 			}
 		}
@@ -77,7 +77,7 @@ func (a *Applier) Reserved(marks tunnel.Marks, plan tunnel.Plan) (tunnel.Marks, 
 	var vips []netip.Addr
 	for _, r := range list {
 		all = append(all, r.Rule)
-		if r.ReservedFor.IsValid() && r.Mask == marks.Mask && plan.FirstTable <= r.Table && r.Table <= plan.LastTable {
+		if r.ReservedFor.IsValid() && r.Mask == marks.Mask && plan.HasTable(r.Table) {
 			vips = append(vips, r.ReservedFor)
 		}
 	}

@@ -104,7 +104,8 @@ func (c *conn) routes(family uint8, table int, protocol uint8, sizeHint int) ([]
 			return
 		}
 		e := decodeRoute(b)
-		if (table == 0 || e.table == table) && (protocol == 0 || e.protocol == protocol) {
+		inTable := table == 0 || e.table == table
+		if inTable && (protocol == 0 || e.protocol == protocol) {
 			list = append(list, e)
 		}
 	})
@@ -202,17 +203,22 @@ func encapOf(remote netip.Addr) int {
 
 // equals reports whether the kernel's route equals the wanted route r, which has the same key.
 func (e *kernelRoute) equals(r tunnel.Route, ourEnd localEnd) bool {
+	isAsWeWrite := !e.foreignAttrs && e.noTOS && e.protocol == tunnel.Protocol
 	switch {
-	case e.foreignAttrs || !e.noTOS || e.protocol != tunnel.Protocol || e.kind != kernelType(r) || e.via != r.Via:
+	case !isAsWeWrite || e.kind != kernelType(r) || e.via != r.Via:
 		return false
 	case !r.Remote.IsValid(): // not a route into the tunnel
 		// The interface is compared only if r names one, because IPv6 gives lo to a route without an interface.
-		return !e.remote.IsValid() && e.src == r.Src && e.mtu == 0 && (r.Device == "" || e.oif == ourEnd.devices[r.Device])
+		sameDevice := r.Device == "" || e.oif == ourEnd.devices[r.Device]
+		hasNoTunnel := !e.remote.IsValid() && e.mtu == 0
+		return hasNoTunnel && sameDevice && e.src == r.Src
 	}
 	// A route into the tunnel must have what putRoute writes. Only over IPv6 does that include a locked MTU and a UDP checksum.
 	over6 := r.Remote.Is6()
-	return !e.src.IsValid() && e.remote == r.Remote && e.vni == uint64(ourEnd.vni) && e.oif == ourEnd.oif && e.local == ourEnd.outerSource(r) && e.mtu == ourEnd.mtu &&
-		e.locked == over6 && e.checksum == over6
+	sameEnds := e.remote == r.Remote && e.local == ourEnd.outerSource(r) && !e.src.IsValid()
+	sameDevice := e.oif == ourEnd.oif && e.vni == uint64(ourEnd.vni)
+	sameOptions := e.mtu == ourEnd.mtu && e.locked == over6 && e.checksum == over6
+	return sameEnds && sameDevice && sameOptions
 }
 
 func (e *kernelRoute) String() string {
@@ -290,11 +296,12 @@ func putRoute(r tunnel.Route, ourEnd localEnd, replace bool) request {
 }
 
 func deleteRoute(e *kernelRoute) request {
+	isPlainUnicast := e.kind == unix.RTN_UNICAST && !e.remote.IsValid()
 	return request{
 		typ: unix.RTM_DELROUTE, body: e.message, harmless: []unix.Errno{unix.ESRCH, unix.ENOENT},
 		// ambiguous means that the kernel may delete another route with the same key, so the result must be checked. For
 		// example, IPv6 does not compare the tunnel's remote address (net/ipv6/route.c, ip6_route_del).
-		ambiguous: e.foreignAttrs || e.dst.Addr().Is6() || (e.kind == unix.RTN_UNICAST && !e.remote.IsValid()),
+		ambiguous: e.foreignAttrs || e.dst.Addr().Is6() || isPlainUnicast,
 		what:      func() string { return "remove " + e.String() },
 	}
 }

@@ -121,7 +121,8 @@ func (w *watch) onLink(l link, gone bool) {
 	// Check the device in three cases: it has gone down, it has a master such as a bridge, or its MTU is suspect. The MTU is fine
 	// if it is that of any interface, less the tunnel's overhead. That need not be our own underlay: a host's agent and gateway
 	// share the device, and they may use different underlays.
-	if wasUp && (!w.device.up || l.master != 0 || !w.mtus.has(l.mtu+tunnel.Overhead)) {
+	isDownOrEnslaved := !w.device.up || l.master != 0
+	if wasUp && (isDownOrEnslaved || !w.mtus.has(l.mtu+tunnel.Overhead)) {
 		w.checkDevice()
 	}
 }
@@ -158,8 +159,10 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 	//   - The tables of a plan that was passed to ApplyRoutes. managesTable then also marks that plan for repair. If other
 	//     software uses the table too (SharedTableDevice is set), only an object with our protocol number counts.
 	managesTable := func(table int, hasOurProtocol bool) bool {
-		return (routeCopy.last != 0 && routeCopy.first <= table && table <= routeCopy.last) || a.markForRepair(func(p tunnel.Plan) bool {
-			return p.Family.AF() == routeCopy.family && p.FirstTable <= table && table <= p.LastTable && (hasOurProtocol || p.SharedTableDevice == "")
+		isCopied := routeCopy.last != 0 && routeCopy.first <= table && table <= routeCopy.last
+		return isCopied || a.markForRepair(func(p tunnel.Plan) bool {
+			isOurs := hasOurProtocol || p.SharedTableDevice == ""
+			return p.Family.AF() == routeCopy.family && p.HasTable(table) && isOurs
 		})
 	}
 	switch m.Header.Type {
@@ -180,7 +183,8 @@ func (a *Applier) removedByOthers(m syscall.NetlinkMessage) string {
 		e := decodeRoute(m.Data)
 		hasOurProtocol := e.protocol == tunnel.Protocol
 		replaced := m.Header.Type == unix.RTM_NEWROUTE && m.Header.Flags&unix.NLM_F_REPLACE != 0
-		if (replaced || (m.Header.Type == unix.RTM_DELROUTE && hasOurProtocol)) && managesTable(e.table, hasOurProtocol) {
+		deleted := m.Header.Type == unix.RTM_DELROUTE && hasOurProtocol
+		if (replaced || deleted) && managesTable(e.table, hasOurProtocol) {
 			return e.String()
 		}
 	}

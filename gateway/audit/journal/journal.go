@@ -149,7 +149,8 @@ func (j *Journal) Flush(now time.Time) {
 	}
 	// Return early if there is nothing to do: no record, loss or preface waits, and no daily rotation is due. None is due if the
 	// file is already today's, or if there is no file yet.
-	if j.complete() && !j.prefaceDue && (j.day == day(now) || j.day == "" && !j.exists()) {
+	needsNoRotation := func() bool { return j.day == day(now) || (j.day == "" && !j.exists()) }
+	if j.complete() && !j.prefaceDue && needsNoRotation() {
 		return
 	}
 	// These count the lines written: the journal's own records, and those from buf.
@@ -281,7 +282,8 @@ func (j *Journal) exists() bool {
 func (j *Journal) intact() bool {
 	here, err := j.file.Stat()
 	there, err2 := os.Stat(j.cfg.Path)
-	return err == nil && err2 == nil && os.SameFile(here, there) && there.Size() >= j.size
+	bothExist := err == nil && err2 == nil
+	return bothExist && os.SameFile(here, there) && there.Size() >= j.size
 }
 
 func (j *Journal) open(now time.Time) error {

@@ -92,7 +92,9 @@ func replicated(ev *conntrack.Event) bool {
 	scope := conntrack.Scope{VIP: ev.Entry.VIP(), Zone: ev.Entry.Zone}
 	_, inSnapshots := scope.Flow(&ev.Entry)
 	change, streamed := scope.Change(ev)
-	return inSnapshots || (streamed && change.Op == flows.Put) || (ev.Kind == conntrack.New && ev.ByThisProcess)
+	isRestored := ev.Kind == conntrack.New && ev.ByThisProcess
+	isStreamed := streamed && change.Op == flows.Put
+	return inSnapshots || isStreamed || isRestored
 }
 
 // SetHolder records who holds a VIP.

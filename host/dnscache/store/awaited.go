@@ -31,10 +31,13 @@ func (s *Store) Await(routes []cluster.Route) {
 			if _, hasOwn := s.own[d.Host]; hasOwn {
 				continue
 			}
+			if d.Host == "" || r.FailOpen {
+				continue
+			}
 			cache := s.caches[r.VIP()]
 			// A result is missing if the VIP has no cache, if the hostname is new to the store, or if the cache has nothing for
 			// it.
-			if d.Host != "" && !r.FailOpen && (cache == nil || !earlier[d.Host] || !hasResult(*cache, d.Host)) {
+			if cache == nil || !earlier[d.Host] || !hasResult(*cache, d.Host) {
 				s.awaited[d.Host] = true
 			}
 		}
@@ -45,7 +48,8 @@ func (s *Store) Await(routes []cluster.Route) {
 // which is never looked up.
 func hasResult(cache dnscache.Cache, host string) bool {
 	n := cache.Names[host]
-	return host[0] == '*' || (n != nil && (len(n.Addresses) > 0 || n.Failure != ""))
+	wasLookedUp := n != nil && (len(n.Addresses) > 0 || n.Failure != "")
+	return host[0] == '*' || wasLookedUp
 }
 
 // endWaits unmarks the awaited hostnames that the holder's cache has a result for, and drops the agent's own results for them. It

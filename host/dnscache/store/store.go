@@ -265,9 +265,11 @@ func (s *Store) Applied() {
 	fileContent := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.applyingAwaited}
 	fileContent.Own = maps.Clone(s.own)
 	// Compare the caches, the awaited hostnames, the agent's own results and the transitions with those that were saved last.
-	unchanged := maps.EqualFunc(applying, s.appliedCaches, func(a, b dnscache.Cache) bool { return a.Equal(b) }) && slices.Equal(fileContent.Awaited, s.savedAwaited) &&
-		maps.EqualFunc(fileContent.Own, s.savedOwn, func(a, b ownResult) bool { return slices.Equal(a.Addrs, b.Addrs) }) &&
-		(len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions))
+	sameCaches := maps.EqualFunc(applying, s.appliedCaches, func(a, b dnscache.Cache) bool { return a.Equal(b) })
+	sameOwn := maps.EqualFunc(fileContent.Own, s.savedOwn, func(a, b ownResult) bool { return slices.Equal(a.Addrs, b.Addrs) })
+	sameTransitions := len(transitions)+len(s.savedTransitions) == 0 || reflect.DeepEqual(transitions, s.savedTransitions)
+	sameState := sameCaches && slices.Equal(fileContent.Awaited, s.savedAwaited)
+	unchanged := sameState && sameOwn && sameTransitions
 	s.mu.Unlock()
 	if unchanged {
 		// Nothing has changed, so only repeat a save that has failed.

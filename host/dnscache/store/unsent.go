@@ -66,7 +66,8 @@ func (s *Store) unsent() map[string]bool {
 	unsent := map[string]bool{}
 	for _, r := range s.Routes {
 		for _, d := range r.Destinations {
-			if d.Host != "" && !r.FailOpen && s.isUnsent(d.Host) && time.Since(s.own[d.Host].Answered) >= ownRefresh {
+			mustWait := d.Host != "" && !r.FailOpen
+			if mustWait && s.isUnsent(d.Host) && time.Since(s.own[d.Host].Answered) >= ownRefresh {
 				unsent[d.Host] = true
 			}
 		}

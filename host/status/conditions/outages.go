@@ -111,7 +111,8 @@ func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause s
 	for _, v := range vips {
 		for _, o := range s.Outages[v.Addr] {
 			// If the route is already reported as not working, an outage need not have lasted.
-			if (o.Route == "" || o.Route == r.Name) && (o.Lasting || before.Status == False) {
+			affectsRoute := o.Route == "" || o.Route == r.Name
+			if affectsRoute && (o.Lasting || before.Status == False) {
 				return o.Cause, True
 			}
 		}

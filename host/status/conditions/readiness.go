@@ -18,7 +18,9 @@ func (s ReplicaState) Readiness(now time.Time) map[string]Condition {
 		// r.Status is the route's previous status. Pretending that it was False already makes an outage count at once, without
 		// its grace period.
 		r := Route{Name: planned.Name, VIPs: planned.EgressIPs(), Status: Status{Programmed: Condition{Status: False}}}
-		if vips := s.vipsOf(r); !s.hasVIPOnlyOnOthers(r) && (len(vips) == 0 || vips[0].Held || vips[0].Holder == "") {
+		vips := s.vipsOf(r)
+		hasNoOtherHolder := len(vips) == 0 || vips[0].Held || vips[0].Holder == ""
+		if !s.hasVIPOnlyOnOthers(r) && hasNoOtherHolder {
 			all[r.Name] = ready(s.status(r, planned.Pods, problems[r.Name], now))
 		}
 	}

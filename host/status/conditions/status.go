@@ -126,7 +126,8 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	p := r.Status.Programmed
 	// No VIP has a holder, so the first voter writes, once the lowest VIP has had none for NoHolderGrace. It does not write if
 	// this generation's status already says NoHolder, which the other side of a partition may have written.
-	if len(all) == 0 || now.Sub(all[0].Since) < NoHolderGrace || p.Reason == NoHolder && p.ObservedGeneration == r.Generation {
+	saysNoHolder := p.Reason == NoHolder && p.ObservedGeneration == r.Generation
+	if len(all) == 0 || now.Sub(all[0].Since) < NoHolderGrace || saysNoHolder {
 		return false
 	}
 	return len(all[0].Voters) > 0 && all[0].Voters[0] == s.Name

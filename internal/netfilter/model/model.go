@@ -147,9 +147,7 @@ func (w walk) classify(name string) uint32 {
 // ValueOf returns the value of the target that wins for the packet, or 0.
 func ValueOf(targets []nf.Target, p Packet) uint32 {
 	for _, b := range nf.Flatten(targets) {
-		hasAddr := b.First.Compare(p.Dst) <= 0 && p.Dst.Compare(b.Last) <= 0
-		hasProtocol := b.FirstProtocol <= p.Protocol && p.Protocol <= b.LastProtocol
-		if hasAddr && hasProtocol && b.Ports.First <= p.Port && p.Port <= b.Ports.Last {
+		if b.HasAddr(p.Dst) && b.HasPort(p.Protocol, p.Port) {
 			return b.Value
 		}
 	}

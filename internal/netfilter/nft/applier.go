@@ -86,7 +86,8 @@ func (a *Applier) write(m *mirror, want *wantedTable, have *kernelTable) (err er
 	//   - It is missing.
 	//   - It cannot be updated in place.
 	//   - This process wants to own it, but it lacks Persist, the flag that lets a table outlive its owner.
-	if !have.exists || !inPlace || a.owning && flags&wire.Persist == 0 {
+	lacksPersist := a.owning && flags&wire.Persist == 0
+	if !have.exists || !inPlace || lacksPersist {
 		flags = a.flagsOfNewTables(m.conn)
 	}
 	var d *change

@@ -44,11 +44,13 @@ func addBlocked(blocked map[netip.Addr]bool, at chainID, device string) error {
 	accepted := map[netip.Addr]bool{}
 	chain := map[uint16]string{unix.NFTA_RULE_TABLE: at.table, unix.NFTA_RULE_CHAIN: at.chain}
 	return everyRuleIn(at.family, chain, func(_ chainID, expressions string) error {
-		switch r := accessRuleOf(at.family, expressions); {
+		r := accessRuleOf(at.family, expressions)
+		isFromOtherDevice := r.notIn != "" && r.notIn != device
+		switch {
 		case r.in == device && r.verdict == verdictAccept:
 			accepted[r.to] = true
 		case accepted[r.to] || accepted[netip.Addr{}]: // an earlier rule has accepted these packets
-		case r.to.IsValid() && r.notIn != "" && r.notIn != device && r.verdict == verdictDrop:
+		case r.to.IsValid() && isFromOtherDevice && r.verdict == verdictDrop:
 			blocked[r.to] = true
 		}
 		return nil

@@ -325,7 +325,8 @@ func commonestNumbers(classes int, sources []source, have elements) []uint32 {
 	}
 	best, most := make([]uint32, classes), make([]int, classes)
 	for v, n := range votes {
-		if v.id != 0 && (n > most[v.class] || n == most[v.class] && v.id < best[v.class]) {
+		isBetter := n > most[v.class] || (n == most[v.class] && v.id < best[v.class])
+		if v.id != 0 && isBetter {
 			best[v.class], most[v.class] = v.id, n
 		}
 	}

@@ -93,5 +93,7 @@ func (f *flattenCache) hash(targets []netfilter.Target) uint64 {
 }
 
 func sameTarget(a, b netfilter.Target) bool {
-	return a.CIDR == b.CIDR && a.Value == b.Value && a.Tier == b.Tier && slices.Equal(a.Except, b.Except) && slices.Equal(a.Ports, b.Ports)
+	sameResult := a.Value == b.Value && a.Tier == b.Tier
+	sameLists := slices.Equal(a.Except, b.Except) && slices.Equal(a.Ports, b.Ports)
+	return a.CIDR == b.CIDR && sameResult && sameLists
 }

@@ -80,8 +80,9 @@ func mayClearMark(at chainID) bool {
 	})
 	shape := chains[at.chain]
 	nat, raw := hooks[netfilter.PreroutingNAT], hooks[netfilter.OutputRaw]
-	return (shape.kind == nat.kind && shape.hook == nat.hook && shape.priority > nat.priority) ||
-		(shape.kind == raw.kind && shape.hook == raw.hook && shape.priority <= raw.priority)
+	isAfterNAT := shape.kind == nat.kind && shape.hook == nat.hook && shape.priority > nat.priority
+	isBeforeRaw := shape.kind == raw.kind && shape.hook == raw.hook && shape.priority <= raw.priority
+	return isAfterNAT || isBeforeRaw
 }
 
 // chainID identifies a chain.
@@ -174,8 +175,9 @@ func effectOf(expressions string, notOurs uint32) (e ruleEffect) {
 // expression returns what one expression writes to the fwmark. It adds its other writes to e, and updates the registers.
 func (e *ruleEffect) expression(name string, attrs attributes, regs map[uint32]register) (fwmark netfilter.MarkWrite) {
 	num := func(kind uint16) uint32 { return wire.Uint32(attrs[kind]) }
-	mark := name == "meta" && num(unix.NFTA_META_KEY) == unix.NFT_META_MARK ||
-		name == "ct" && num(unix.NFTA_CT_KEY) == unix.NFT_CT_MARK
+	isFwmark := name == "meta" && num(unix.NFTA_META_KEY) == unix.NFT_META_MARK
+	isCtMark := name == "ct" && num(unix.NFTA_CT_KEY) == unix.NFT_CT_MARK
+	mark := isFwmark || isCtMark
 	// load records that the expression fills its destination register: with a mark, or with something unknown.
 	load := func(dreg uint16) {
 		regs[num(dreg)] = register{}

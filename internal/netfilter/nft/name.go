@@ -18,7 +18,10 @@ func parsesUnquoted(name string) bool {
 }
 
 func notAlphanumeric(r rune) bool {
-	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9')
+	isLower := 'a' <= r && r <= 'z'
+	isCapital := 'A' <= r && r <= 'Z'
+	isDigit := '0' <= r && r <= '9'
+	return !isLower && !isCapital && !isDigit
 }
 
 // objectName turns a name from a netfilter.Table into one that nft can parse. A possible keyword gets a leading underscore,

@@ -21,7 +21,9 @@ const maxCachedQueryRules = 1 << 15
 
 // cachedKernelRules is like kernelRules, but compiles the rule of each queryRuleKey only once.
 func (w *wantedTable) cachedKernelRules(r netfilter.Rule) (rules []kernelRule, err error) {
-	if _, drops := r.Action.(netfilter.Drop); r.Match.DNSQuery == nil || !drops || r.Why != "" || !matchesOnlyQueryName(r.Match) {
+	_, drops := r.Action.(netfilter.Drop)
+	isPlainDrop := drops && r.Why == ""
+	if r.Match.DNSQuery == nil || !isPlainDrop || !matchesOnlyQueryName(r.Match) {
 		return w.kernelRules(r)
 	}
 	key, cached := queryRuleKey{w.family, *r.Match.DNSQuery, r.Count}, w.cache.queryRules

@@ -100,6 +100,9 @@ func (a *Applier) needsNoRepair(t wire.Table, generation, senderPort uint32) boo
 	a.mu.Lock() // waits for an Apply that is about to check this generation
 	defer a.mu.Unlock()
 	m := a.mirrors[t]
-	// The subtraction compares the generations correctly when they wrap around.
-	return m == nil || m.conn == nil || m.owned || m.conn.Port() == senderPort || int32(m.checkedUpTo-generation) >= 0
+	if m == nil || m.conn == nil || m.owned {
+		return true
+	}
+	isChecked := int32(m.checkedUpTo-generation) >= 0 // the subtraction is correct when the generations wrap around
+	return m.conn.Port() == senderPort || isChecked
 }

@@ -146,6 +146,6 @@ func (c *Conn) DeleteTable(t Table) error {
 // Unsupported reports whether an error is the one that a kernel gives for a family, hook or expression that it lacks.
 // A reference to a missing object gives the same error.
 func Unsupported(err error) bool {
-	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EAFNOSUPPORT) ||
-		errors.Is(err, ErrNoNFTables)
+	lacksFeature := errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EAFNOSUPPORT)
+	return lacksFeature || errors.Is(err, ErrNoNFTables)
 }

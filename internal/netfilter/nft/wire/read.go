@@ -198,8 +198,9 @@ type KernelSet struct {
 // Fits reports whether the set can hold the elements of s.
 func (d KernelSet) Fits(s Set) bool {
 	// The flags must be equal except for NFT_SET_CONCAT, which not every kernel reports.
-	return (d.Flags^s.flags())&^nftables.NFT_SET_CONCAT == 0 && d.keyLen == concatenation(s.Key).nft.Bytes &&
-		(d.object == unix.NFT_OBJECT_COUNTER) == s.Counters && (d.dataType == unix.NFT_DATA_VERDICT) == s.Chains
+	sameFlags := (d.Flags^s.flags())&^nftables.NFT_SET_CONCAT == 0
+	sameData := (d.object == unix.NFT_OBJECT_COUNTER) == s.Counters && (d.dataType == unix.NFT_DATA_VERDICT) == s.Chains
+	return sameFlags && d.keyLen == concatenation(s.Key).nft.Bytes && sameData
 }
 
 // KeyType returns nft's name for the type of the keys, such as ipv4_addr.
