@@ -30,7 +30,8 @@ func (h *hairpins) endDisallowed(snap cluster.Snapshot, pods []cluster.Pod, plan
 		return a.Protocol != cluster.UDP || slices.Equal(a.Pods, b.Pods)
 	}
 	if !cluster.AllowSameConnections(before, now) || !slices.EqualFunc(before, now, sameEndpoints) {
-		if _, err := conntrack.Forget(conntrack.Mark{}, func(e *conntrack.Entry) bool { return h.markOf(e) == 0 && hairpinEnded(before, now, e) }); err != nil {
+		hasEnded := func(e *conntrack.Entry) bool { return h.markOf(e) == 0 && hairpinEnded(before, now, e) }
+		if _, err := conntrack.Forget(conntrack.Mark{}, hasEnded); err != nil {
 			return err
 		}
 	}
@@ -56,7 +57,8 @@ func hairpinEnded(before, now []cluster.PlannedCallback, e *conntrack.Entry) boo
 	o, protocol := e.Original, cluster.Protocol(e.Original.Protocol)
 	vipPort, endpoint := netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(e.Reply.Src, e.Reply.SrcPort)
 	// These name the Service that the pod may reach at this port; "" means none.
-	serviceBefore, serviceNow := cluster.ServiceFor(before, protocol, o.Src, vipPort), cluster.ServiceFor(now, protocol, o.Src, vipPort)
+	serviceBefore := cluster.ServiceFor(before, protocol, o.Src, vipPort)
+	serviceNow := cluster.ServiceFor(now, protocol, o.Src, vipPort)
 	lostService := serviceBefore != "" && serviceBefore != serviceNow
 	lostEndpoint := serviceNow != "" && protocol == cluster.UDP && !cluster.IsEndpoint(now, protocol, vipPort, endpoint)
 	// Entries in other conntrack zones than 0, such as that of a gateway on this host, are not hairpin connections.

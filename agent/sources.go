@@ -54,7 +54,8 @@ func (a *Agent) vipsOfDeletedRoutes(family inet.Family) (vips []netip.Addr) {
 	if len(a.deletedRoutes.Routes) == 0 {
 		return nil
 	}
-	_ = a.tables.Elements(wire.Table{Family: wire.IP(family), Name: steer.TableName}, steer.VIPSet, func(e wire.Element) { // none after a boot
+	table := wire.Table{Family: wire.IP(family), Name: steer.TableName}
+	_ = a.tables.Elements(table, steer.VIPSet, func(e wire.Element) { // none after a boot
 		if vip, ok := netip.AddrFromSlice([]byte(e.Key)); ok {
 			vips = append(vips, vip)
 		}

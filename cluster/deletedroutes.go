@@ -118,7 +118,8 @@ func (r *DeletedRoute) isReplacedBy(next Route) bool {
 	if next.Name == r.Name {
 		return true
 	}
-	sameSelectors := reflect.DeepEqual(next.NamespaceSelector, r.NamespaceSelector) && reflect.DeepEqual(next.PodSelector, r.PodSelector)
+	sameNamespaces := reflect.DeepEqual(next.NamespaceSelector, r.NamespaceSelector)
+	sameSelectors := sameNamespaces && reflect.DeepEqual(next.PodSelector, r.PodSelector)
 	return !next.FailOpen && sameSelectors && reflect.DeepEqual(addressesOf(next.Destinations), r.Destinations)
 }
 

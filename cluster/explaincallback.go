@@ -52,6 +52,7 @@ func ExplainCallback(s Snapshot, to Packet) (out CallbackExplanation) {
 
 // wants reports whether the Service has the packet's port and names one of the routes in its annotation.
 func (s *Service) wants(to Packet, routes []string) bool {
+	isOneOfRoutes := func(name string) bool { return slices.Contains(routes, strings.TrimSpace(name)) }
 	return slices.ContainsFunc(s.Ports, func(p ServicePort) bool { return p.Protocol == to.Protocol && p.Port == to.Port }) &&
-		slices.ContainsFunc(strings.Split(s.Annotation, ","), func(name string) bool { return slices.Contains(routes, strings.TrimSpace(name)) })
+		slices.ContainsFunc(strings.Split(s.Annotation, ","), isOneOfRoutes)
 }

@@ -98,7 +98,8 @@ func (n NodeView) Holds() []Hold {
 func (n NodeView) holdsInPool(unknown, routeless Senders) []Hold {
 	pools := filter(n.PodPool, func(p *netip.Prefix) bool { return n.Family.Has(p.Addr()) })
 	reachesIntoPool := func(r *PlannedRoute) bool { return !r.FailOpen && len(r.InPool) > 0 }
-	if len(pools) == 0 || (routeless.empty() && !slices.ContainsFunc(n.Plan.Routes, func(r PlannedRoute) bool { return reachesIntoPool(&r) })) {
+	routeReachesIntoPool := func(r PlannedRoute) bool { return reachesIntoPool(&r) }
+	if len(pools) == 0 || (routeless.empty() && !slices.ContainsFunc(n.Plan.Routes, routeReachesIntoPool)) {
 		return nil
 	}
 	// plan has only the destinations in the pool, and excludes the cluster's known addresses there.

@@ -40,7 +40,8 @@ func (e Entry) size() int {
 	// key and a value of up to 64 bits.
 	const fixed, number = 10, 10
 	size := fixed + textSize(e.VIP)
-	for _, n := range [...]uint64{e.Term >> 32, uint64(e.Sent), e.For, uint64(e.Uptime), e.Digest, uint64(e.Extension), uint64(e.Wait)} {
+	duration := cmp.Or(e.Uptime, e.Extension, e.Wait) // an entry has at most one
+	for _, n := range [...]uint64{e.Term >> 32, uint64(e.Sent), uint64(duration), e.For, e.Digest} {
 		if n != 0 {
 			size += number
 		}

@@ -82,7 +82,8 @@ func (r *Gateway) describeRotation(s *status.Status, _ cluster.Plan) {
 	}
 	slices.Sort(differing)
 	self := cluster.KindGateway.Named(r.cfg.NodeName)
-	switch have := fmt.Sprintf("this gateway has the keys %s, and %s", strings.Join(state.inFile, ","), strings.Join(differing, ", ")); {
+	ownKeys := strings.Join(state.inFile, ",")
+	switch have := fmt.Sprintf("this gateway has the keys %s, and %s", ownKeys, strings.Join(differing, ", ")); {
 	case len(differing) == 0:
 	case len(state.waitsFor) > 0:
 		p := cluster.KeyRotationWaits.OnField(self, "--gossip-key-file",

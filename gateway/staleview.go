@@ -28,7 +28,8 @@ type staleView struct {
 
 func (s *staleView) observe(now time.Time, problems []cluster.Problem) {
 	was := s.present
-	if s.present = slices.ContainsFunc(problems, func(p cluster.Problem) bool { return p.Harm.Fault&cluster.StaleView != 0 }); !s.present {
+	isStaleView := func(p cluster.Problem) bool { return p.Harm.Fault&cluster.StaleView != 0 }
+	if s.present = slices.ContainsFunc(problems, isStaleView); !s.present {
 		return
 	}
 	if s.lastSeen = now; !was {

@@ -78,7 +78,9 @@ func callbacksOf(cfg Config, family inet.Family, plan cluster.Plan, marks map[ne
 		}
 	}
 	c.sets = []nf.Set{{Name: endpointPods, Addrs: cluster.SortedAddrs(pods)}}
-	c.classifiers, c.balancers, c.counters = []nf.Classifier{callers, ports}, []nf.LoadBalancer{cluster.CallbackDNAT(endpointPods, planned)}, []string{RefusedCaller}
+	c.classifiers = []nf.Classifier{callers, ports}
+	c.balancers = []nf.LoadBalancer{cluster.CallbackDNAT(endpointPods, planned)}
+	c.counters = []string{RefusedCaller}
 	// A hairpin is a connection from one of this node's pods to a VIP. The node's agent DNATs it.
 	if h := cfg.Hairpin; len(h.Callbacks) > 0 {
 		c.sets = append(c.sets, nf.Set{Name: localPods, Addrs: h.Pods})

@@ -50,7 +50,8 @@ func (c *PortCount) Crowded() []Crowded {
 		if float64(above.all+below.all) < crowdedFraction*float64(size(c.portRanges[upper])) {
 			continue
 		}
-		toLower, toUpper := weight(usableLowerPorts(c.portRanges[lower], key.to, c.tunnelPort), *below), weight(c.portRanges[upper], *above)
+		toLower := weight(usableLowerPorts(c.portRanges[lower], key.to, c.tunnelPort), *below)
+		toUpper := weight(c.portRanges[upper], *above)
 		percent := 100 * toLower / cmp.Or(toLower+toUpper, 1)
 		if percent > 99 { // the upper range is so full that the kernel would find no port there
 			percent = 100
@@ -100,7 +101,8 @@ func lowerRangeRules(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCall
 // accepts inbound connections (callbacks) in that protocol. The pods that serve them must keep their source ports, and other pods
 // must not get those ports (see reservePorts). A TCP client does not connect from its listening port.
 func mayUseLowerRange(vip netip.Addr, protocol cluster.Protocol, callbacks []cluster.PlannedCallback) bool {
-	return protocol == cluster.TCP || !slices.ContainsFunc(callbacks, func(b cluster.PlannedCallback) bool { return b.VIP == vip && b.Protocol == protocol })
+	isOnVIP := func(b cluster.PlannedCallback) bool { return b.VIP == vip && b.Protocol == protocol }
+	return protocol == cluster.TCP || !slices.ContainsFunc(callbacks, isOnVIP)
 }
 
 // usableLowerPorts returns the part of the lower range to which connections to the destination can be moved.

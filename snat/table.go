@@ -28,7 +28,8 @@ func Table(cfg Config, family inet.Family, plan cluster.Plan, vips []tunnel.Poli
 		// reserve rules keep SNAT from using the ports at which the VIP accepts callbacks.
 		poolRules, poolChains := admitPools(plan, v.VIP, b.mark(v.Mark), b.replyMark, b.countByRoute)
 		reserveRules, reserveSets := reservePorts(cfg, v.Source(), plan.Callbacks)
-		vipChains = append(append(vipChains, poolChains...), b.checkSender(v), b.admit(v, poolRules), nf.Chain{Name: b.toSNAT[v.Mark], Rules: sourceRules(cfg, plan, v, reserveRules)})
+		sourceChain := nf.Chain{Name: b.toSNAT[v.Mark], Rules: sourceRules(cfg, plan, v, reserveRules)}
+		vipChains = append(append(vipChains, poolChains...), b.checkSender(v), b.admit(v, poolRules), sourceChain)
 		sockets = append(sockets, reserveSets...)
 	}
 	// The next four calls return the rules and sets for:

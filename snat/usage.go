@@ -40,7 +40,8 @@ type Usage map[Connection]int
 func (u Usage) each(plan cluster.Plan, visit func(Pod, Connection, int)) {
 	for c, n := range u {
 		var pod Pod
-		if i, selected := slices.BinarySearchFunc(plan.Pods, c.Pod, func(p cluster.PlannedPod, a netip.Addr) int { return p.Addr.Compare(a) }); selected {
+		byAddr := func(p cluster.PlannedPod, a netip.Addr) int { return p.Addr.Compare(a) }
+		if i, selected := slices.BinarySearchFunc(plan.Pods, c.Pod, byAddr); selected {
 			pod = podOf(&plan.Pods[i])
 		}
 		visit(pod, c, n)

@@ -38,7 +38,8 @@ func ResolveAnchors(vips []VIP, nodeIP netip.Addr, ifaces []Interface) []VIP {
 // VIP, its new holder sends copies of its packets through the other gateways. A copy has the holder's anchor, and they find its
 // VIP only by the CIDR that contains that anchor.
 func (v VIP) sharesAnchors(other VIP) bool {
-	return v.Addr != other.Addr && slices.ContainsFunc(v.AnchorRanges, func(p netip.Prefix) bool { return slices.ContainsFunc(other.AnchorRanges, p.Overlaps) })
+	overlapsOther := func(p netip.Prefix) bool { return slices.ContainsFunc(other.AnchorRanges, p.Overlaps) }
+	return v.Addr != other.Addr && slices.ContainsFunc(v.AnchorRanges, overlapsOther)
 }
 
 func resolveAnchor(v VIP, nodeIP netip.Addr, ifaces []Interface) (VIP, error) {

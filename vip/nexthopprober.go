@@ -156,7 +156,8 @@ func (h *NextHopProber) Answered(r Request) {
 	nextHop := p.hop
 	// Detect packet loss: the next hop is not silent, but has missed a request from the host's own address, which it usually
 	// answers.
-	if nextHop.misses < standbyMisses && slices.ContainsFunc(nextHop.probes, func(own *probe) bool { return !own.From.IsValid() && own.answered && own.missed }) {
+	missedByHost := func(own *probe) bool { return !own.From.IsValid() && own.answered && own.missed }
+	if nextHop.misses < standbyMisses && slices.ContainsFunc(nextHop.probes, missedByHost) {
 		nextHop.lossyUntil = h.now + lossyTicks
 	}
 	*p = probe{Request: r, hop: nextHop, mustBeAnswered: true, askedOrAnsweredAt: h.now, answered: true}

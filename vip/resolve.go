@@ -89,7 +89,8 @@ func checkRouted(v VIP, ifaces []Interface) error {
 	for _, i := range ifaces {
 		// The anchor vanishes if its DHCP lease expires. The cloud's API then still says that it delivers here, so only this
 		// check notices.
-		if i.Name == v.Uplink && v.Anchor.IsValid() && !slices.ContainsFunc(i.Prefixes, func(p netip.Prefix) bool { return p.Addr() == v.Anchor }) {
+		isAnchor := func(p netip.Prefix) bool { return p.Addr() == v.Anchor }
+		if i.Name == v.Uplink && v.Anchor.IsValid() && !slices.ContainsFunc(i.Prefixes, isAnchor) {
 			return fmt.Errorf("--vip %q: %s no longer has the anchor %s: add the address again", v, v.Uplink, v.Anchor)
 		}
 		for _, p := range i.Prefixes {

@@ -138,7 +138,8 @@ func (d *Plane) Catch(node *steer.Node, hairpin cluster.Hairpin, r steer.Respons
 		return
 	}
 	node.Inlets = true
-	node.Overlay = slices.ContainsFunc(node.Holds, func(h cluster.Hold) bool { return h.IfMasqueraded }) && d.overlay.carriesPods(d.nodes)
+	holdsMasqueraded := slices.ContainsFunc(node.Holds, func(h cluster.Hold) bool { return h.IfMasqueraded })
+	node.Overlay = holdsMasqueraded && d.overlay.carriesPods(d.nodes)
 	d.toCatch.Add(*node, hairpin, r)
 }
 

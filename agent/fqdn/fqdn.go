@@ -81,7 +81,8 @@ func New(cfg Config) *Service {
 	s.inspector = inspector.New(s, s.Changed)
 	s.restoreAliases()
 	s.listener = &nfqueue.Listener{Queue: steer.Responses{Tunnel: cfg.Tunnel}.Queue(cfg.Port), Inspect: s.inspector.Inspect}
-	s.listening = reconcile.New("DNS queue", s.Log, func(ctx context.Context) error { return s.listener.Run(ctx, s.listening.Recovered) })
+	listen := func(ctx context.Context) error { return s.listener.Run(ctx, s.listening.Recovered) }
+	s.listening = reconcile.New("DNS queue", s.Log, listen)
 	s.listening.Debounce = 0
 	s.listening.Retry = 50 * time.Millisecond
 	s.listening.MaxRetry = 10 * time.Second
@@ -139,7 +140,8 @@ func (s *Service) Prepare(local cluster.Snapshot, plan cluster.Plan, families ap
 	// to be gone.
 	for family, wanted := range map[inet.Family]*apply.Wanted{inet.IPv4: families.Four, inet.IPv6: families.Six} {
 		if hasHostnames && wanted != nil {
-			s.tableErr, s.queueTableMayExist[family] = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, family, &s.listener.Queue)), true
+			s.tableErr = errors.Join(s.tableErr, nft.KeepQueue(s.cfg.Tables, family, &s.listener.Queue))
+			s.queueTableMayExist[family] = true
 		} else if mayExist, known := s.queueTableMayExist[family]; mayExist || !known {
 			// A nil queue removes the table. If that fails, the table may still exist, and the next apply tries again.
 			s.queueTableMayExist[family] = nft.KeepQueue(s.cfg.Tables, family, nil) != nil

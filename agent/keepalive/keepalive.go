@@ -81,14 +81,16 @@ func (p *Prompter) Run(ctx context.Context) error {
 	}
 	onTicket := func(inside netip.Addr, ticket []byte) {
 		_, policyRoutes := p.AppliedPlan()
-		if i := slices.IndexFunc(policyRoutes, func(policyRoute tunnel.PolicyRoute) bool { return policyRoute.Inside == inside }); i >= 0 {
+		hasInside := func(policyRoute tunnel.PolicyRoute) bool { return policyRoute.Inside == inside }
+		if i := slices.IndexFunc(policyRoutes, hasInside); i >= 0 {
 			p.OnTicket(policyRoutes[i].VIP, ticket)
 		}
 	}
 	var listeners sync.WaitGroup
 	defer listeners.Wait()
 	for _, family := range inet.Families {
-		listener := reconcile.New("failover notices", p.Log, func(ctx context.Context) error { return nodeprobe.Notices(ctx, family, onNotice, onTicket) })
+		listen := func(ctx context.Context) error { return nodeprobe.Notices(ctx, family, onNotice, onTicket) }
+		listener := reconcile.New("failover notices", p.Log, listen)
 		listener.Failure = rounds.Failure
 		listeners.Go(func() { _ = listener.RunNow(ctx) })
 	}

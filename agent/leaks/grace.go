@@ -47,7 +47,9 @@ func (p periods) of(c Connection) period {
 // anyOver reports whether a period has ended.
 func (p periods) anyOver(now time.Time) bool {
 	over := func(p period) bool { return !now.Before(p.end) }
-	return slices.ContainsFunc(slices.Collect(maps.Values(p.ofPod)), over) || slices.ContainsFunc(slices.Collect(maps.Values(p.ofDestination)), over)
+	ofPods := slices.Collect(maps.Values(p.ofPod))
+	ofDestinations := slices.Collect(maps.Values(p.ofDestination))
+	return slices.ContainsFunc(ofPods, over) || slices.ContainsFunc(ofDestinations, over)
 }
 
 // deleteOver deletes the periods that have ended, and reports whether there were any.
@@ -191,7 +193,8 @@ func (d *Detector) graceFormerClusterAddrs(before View, now time.Time) (found bo
 }
 
 func isOfANode(nodes []cluster.Node, addr netip.Addr) bool {
-	return slices.ContainsFunc(nodes, func(n cluster.Node) bool { return slices.Contains(n.Addrs, addr) || cidrs.Contain(n.PodCIDRs, addr) })
+	ownsAddr := func(n cluster.Node) bool { return slices.Contains(n.Addrs, addr) || cidrs.Contain(n.PodCIDRs, addr) }
+	return slices.ContainsFunc(nodes, ownsAddr)
 }
 
 // precedesRules reports whether a route is known to have existed when the node came up without rules: it is older than the boot,

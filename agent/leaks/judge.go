@@ -148,7 +148,8 @@ func (d *Detector) firstVerdict(c Connection, route *cluster.PlannedRoute, bySer
 func (d *Detector) onlyBlockExcludes(addr netip.Addr) bool {
 	blocks := d.view.Plan.Blocks
 	internal := func(p netip.Prefix) bool { return p.Contains(addr) && p != blocks[blocks.VIP(addr)] }
-	return d.routes().inBlock(addr) && !cidrs.Contain(d.view.NotInBlocks, addr) && !slices.ContainsFunc(d.view.InternalRanges(), internal)
+	isInBlock := d.routes().inBlock(addr) && !cidrs.Contain(d.view.NotInBlocks, addr)
+	return isInBlock && !slices.ContainsFunc(d.view.InternalRanges(), internal)
 }
 
 // isReported reports whether the connection counts as a leak that the operator is told of.

@@ -117,7 +117,8 @@ func (b *Binder) FollowMoves() (moved bool) {
 	}
 	for addr, bound := range b.bindings {
 		stays := slices.ContainsFunc(peers, func(p peer) bool { return p.port == bound.port && p.up && slices.Contains(p.addrs, addr) })
-		if i := slices.IndexFunc(peers, func(p peer) bool { return p.up && slices.Equal(p.addrs, []netip.Addr{addr}) }); i >= 0 && !stays {
+		hasOnlyAddr := func(p peer) bool { return p.up && slices.Equal(p.addrs, []netip.Addr{addr}) }
+		if i := slices.IndexFunc(peers, hasOnlyAddr); i >= 0 && !stays {
 			b.bindings[addr] = binding{port: peers[i].port, pod: bound.pod}
 			moved = true
 		}
@@ -206,7 +207,8 @@ func (b *Binder) listedPorts(bindings map[netip.Addr]binding) []int {
 		bridges[b.bridgeOf[bound.port]] = true
 	}
 	ports := slices.Collect(maps.Keys(b.bridgeOf))
-	return slices.DeleteFunc(ports, func(port int) bool { return (bridges[unknown] || bridges[b.bridgeOf[port]]) == b.checksNewPorts })
+	isLeftOut := func(port int) bool { return (bridges[unknown] || bridges[b.bridgeOf[port]]) == b.checksNewPorts }
+	return slices.DeleteFunc(ports, isLeftOut)
 }
 
 // Dropped counts the frames that the table has dropped.

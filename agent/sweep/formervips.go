@@ -80,7 +80,8 @@ func (f *FormerVIPs) prune(marks tunnel.Marks, now time.Time) error {
 		_, alive := f.longestLived[marks.Value(slot)]
 		return !hasSlot || !alive
 	}
-	if conntrack.LookUp(tuples, keepIfLongestLived) == nil && !slices.ContainsFunc(slices.Collect(maps.Keys(f.formerRoutes)), unused) {
+	former := slices.Collect(maps.Keys(f.formerRoutes))
+	if conntrack.LookUp(tuples, keepIfLongestLived) == nil && !slices.ContainsFunc(former, unused) {
 		return nil
 	}
 	if _, err := conntrack.Dump(conntrack.Mark{}, func(e *conntrack.Entry) bool {

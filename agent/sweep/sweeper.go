@@ -250,7 +250,8 @@ func (s *Sweeper) reset(entries []conntrack.Entry, v View) error {
 	}
 	marks := s.cfg.Marks
 	time.AfterFunc(promptAgainAfter, func() {
-		open, dumpErr := conntrack.Dump(conntrack.Mark(steer.ResetMark(marks.Layout)), func(e *conntrack.Entry) bool { return marks.Of(e) != 0 && e.Open() })
+		isOpen := func(e *conntrack.Entry) bool { return marks.Of(e) != 0 && e.Open() }
+		open, dumpErr := conntrack.Dump(conntrack.Mark(steer.ResetMark(marks.Layout)), isOpen)
 		_, err := prompt.Send(context.Background(), open)
 		if err = errors.Join(dumpErr, err); err != nil {
 			s.cfg.Log.Warn("cannot reset idle connections of a deleted route", "error", err)

@@ -74,7 +74,8 @@ func (l *List) register(a cluster.Arrival, replace bool) *entry {
 		return e
 	}
 	l.entries = slices.DeleteFunc(l.entries, func(e *entry) bool {
-		return e.Node == a.Node && (e.UID == a.UID || slices.ContainsFunc(e.Addrs, func(addr netip.Addr) bool { return slices.Contains(a.Addrs, addr) }))
+		isShared := func(addr netip.Addr) bool { return slices.Contains(a.Addrs, addr) }
+		return e.Node == a.Node && (e.UID == a.UID || slices.ContainsFunc(e.Addrs, isShared))
 	})
 	e := &entry{Arrival: a, applied: make(chan struct{}), waiting: 1}
 	l.entries = append(l.entries, e)

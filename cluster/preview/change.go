@@ -102,7 +102,9 @@ func (c comparison) changes(before, after pod, family inet.Family) []Change {
 	key := fmt.Sprint(family, outcomesOf(old), outcomesOf(next))
 	changes, known := c.known[key]
 	if !known {
-		changes = c.differences(tableOf(append(old, c.before.exclusive[family]...)), tableOf(append(next, c.after.exclusive[family]...)), family)
+		oldTable := tableOf(append(old, c.before.exclusive[family]...))
+		nextTable := tableOf(append(next, c.after.exclusive[family]...))
+		changes = c.differences(oldTable, nextTable, family)
 		c.known[key] = changes
 	}
 	return changes

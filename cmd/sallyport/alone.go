@@ -43,7 +43,8 @@ again, and when it restarts.
 				return err
 			}
 			out := cmd.OutOrStdout()
-			safePrintf(out, "Gateway %s reaches %d of %d voters: %s.\n"+aloneWarning+"\n", answer.Gateway, len(answer.Voters), answer.Replicas, strings.Join(answer.Voters, ", "))
+			voters := strings.Join(answer.Voters, ", ")
+			safePrintf(out, "Gateway %s reaches %d of %d voters: %s.\n"+aloneWarning+"\n", answer.Gateway, len(answer.Voters), answer.Replicas, voters)
 			if !answer.Alone {
 				return errors.New("nothing was changed: to vouch for that, repeat the command with --confirm")
 			}

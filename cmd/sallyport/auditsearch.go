@@ -116,7 +116,8 @@ func (s *auditSearch) askPods(ctx context.Context, shells []survey.Shell, logs [
 			return h.Program != program || slices.Contains(s.answeredHosts, h.Host)
 		}), logs))
 		// A gap without a Cause is a period whose holder's log has not been read.
-		if !slices.ContainsFunc(s.reading.History.Gaps(s.search.VIP, s.search.From, s.now), func(g audit.Gap) bool { return g.Cause == "" }) {
+		hasNoCause := func(g audit.Gap) bool { return g.Cause == "" }
+		if !slices.ContainsFunc(s.reading.History.Gaps(s.search.VIP, s.search.From, s.now), hasNoCause) {
 			return nil // no holder's log is missing, so hosts that failed do not matter
 		}
 	}
@@ -172,7 +173,8 @@ func (s *auditSearch) ask(ctx context.Context, shell survey.Shell, args []string
 		ended <- shell.Run(ctx, args, w)
 		_ = w.Close()
 	}()
-	idleTimer := time.AfterFunc(s.config.Timeout, func() { cancel(fmt.Errorf("no answer within %v: give a longer --timeout", s.config.Timeout)) })
+	giveUp := func() { cancel(fmt.Errorf("no answer within %v: give a longer --timeout", s.config.Timeout)) }
+	idleTimer := time.AfterFunc(s.config.Timeout, giveUp)
 	defer idleTimer.Stop()
 	sent := false
 	reading, err := journal.ReadExcerpt(idleTimeoutReader{excerpt, idleTimer, s.config.Timeout}, func(r *audit.Record, line string) {

@@ -56,7 +56,8 @@ The configuration can use the password as the constant BGP_PASSWORD.`,
 			if err := os.WriteFile(fullConfig, []byte(text), 0o600); err != nil {
 				return fmt.Errorf("--run-dir: %w", err)
 			}
-			return fmt.Errorf("execute %s: %w", program, syscall.Exec(program, []string{"bird", "-f", "-c", fullConfig, "-s", socket}, os.Environ()))
+			birdArgs := []string{"bird", "-f", "-c", fullConfig, "-s", socket}
+			return fmt.Errorf("execute %s: %w", program, syscall.Exec(program, birdArgs, os.Environ()))
 		},
 	}
 	cmd.Flags().StringVar(&config, "config", "", "BIRD configuration without a router ID")

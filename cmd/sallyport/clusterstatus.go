@@ -120,7 +120,8 @@ func printClusterTables(t io.Writer, o survey.Overview, pods bool, now time.Time
 	}
 	printHeader(t, "ROUTE\tVIP\tHOLDER\tPODS\tREADY\tPARTNER", len(o.Routes))
 	for _, r := range o.Routes {
-		safePrintf(t, "%s\t%s\t%s\t%d\t%s\t%s\n", r.Name, r.VIP, cmp.Or(gatewayOn[r.Holder], "-"), r.Pods, r.Ready, cmp.Or(r.Partner, "-"))
+		holder := cmp.Or(gatewayOn[r.Holder], "-")
+		safePrintf(t, "%s\t%s\t%s\t%d\t%s\t%s\n", r.Name, r.VIP, holder, r.Pods, r.Ready, cmp.Or(r.Partner, "-"))
 		routeNotes.add(r.Name, r.Message)
 	}
 	routeNotes.print(t)

@@ -132,7 +132,8 @@ func missingResponders(r doctor.Report) []doctor.Silent {
 	}
 	return slices.DeleteFunc(slices.Clone(r.Silent), func(s doctor.Silent) bool {
 		host, isGateway := strings.CutSuffix(s.Where, " 127.0.0.1:9871")
-		return isGateway && !slices.ContainsFunc(r.Silent, func(other doctor.Silent) bool { return other.Where == host+" 127.0.0.1:9872" })
+		isItsGateway := func(other doctor.Silent) bool { return other.Where == host+" 127.0.0.1:9872" }
+		return isGateway && !slices.ContainsFunc(r.Silent, isItsGateway)
 	})
 }
 

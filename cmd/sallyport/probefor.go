@@ -105,7 +105,8 @@ func printContinuousResult(w io.Writer, r continuous.Result) {
 		safePrintf(w, "Source %s: %d connections\n", source, r.Sources[source])
 	}
 	if r.NewConnections != nil {
-		safePrintf(w, "New connections: longest gap %.1f s, %d of %d lost\n", r.NewConnections.LongestGapSeconds, r.NewConnections.Lost, r.NewConnections.Attempts)
+		conns := r.NewConnections
+		safePrintf(w, "New connections: longest gap %.1f s, %d of %d lost\n", conns.LongestGapSeconds, conns.Lost, conns.Attempts)
 	}
 	if r.LongLived != nil {
 		safePrintf(w, "Kept connection: longest gap %.1f s\n", r.LongLived.LongestGapSeconds)

@@ -26,7 +26,8 @@ func (s *segmentPortFlag) register(f *pflag.FlagSet) {
 
 // check returns an error if a routed VIP needs the port, and the port is 0, the tunnel's, or among those that are taken.
 func (s *segmentPortFlag) check(c nodeConfig, taken ...uint16) error {
-	if slices.ContainsFunc(c.vips, func(v vip.VIP) bool { return v.Routed }) && slices.Contains(append(taken, 0, c.tunnel.Port), s.port) {
+	hasRoutedVIP := slices.ContainsFunc(c.vips, func(v vip.VIP) bool { return v.Routed })
+	if hasRoutedVIP && slices.Contains(append(taken, 0, c.tunnel.Port), s.port) {
 		return fmt.Errorf("--segment-port %d: give a UDP port that neither the tunnel nor gossip uses, normally %d", s.port, segment.DefaultPort)
 	}
 	return nil

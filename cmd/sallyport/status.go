@@ -160,7 +160,9 @@ func printTables(t io.Writer, s status.Status, now time.Time) {
 			if v.Held {
 				lease = fmt.Sprintf("%.0f ms left", v.LeaseSeconds*1000)
 			}
-			safePrintf(t, "%s\t%s\t%s\t%d\t%d of %d\t%s\t%s\n", v.Addr, cmp.Or(v.Holder, "nobody"), since, v.Term, len(v.Voters), v.Replicas, lease, usedBy(v.Routes, v.Free))
+			holder := cmp.Or(v.Holder, "nobody")
+			routes := usedBy(v.Routes, v.Free)
+			safePrintf(t, "%s\t%s\t%s\t%d\t%d of %d\t%s\t%s\n", v.Addr, holder, since, v.Term, len(v.Voters), v.Replicas, lease, routes)
 			notes.add(v.Addr.String(), votersNote(v.Voters, v.Replicas), vipNote(v))
 		}
 		notes.print(t)
@@ -175,7 +177,8 @@ func printTables(t io.Writer, s status.Status, now time.Time) {
 		if s.Program == "agent" { // only gateways count a route's traffic
 			safePrintf(t, "%s\t%s\t%d\t-\t-\t-\n", r.Name, r.Addresses(), r.Pods)
 		} else {
-			safePrintf(t, "%s\t%s\t%d\t%d\t%d\t%s\n", r.Name, r.Addresses(), r.Pods, r.Traffic.Packets, r.Traffic.Bytes, cmp.Or(r.Partner, "-"))
+			partner := cmp.Or(r.Partner, "-")
+			safePrintf(t, "%s\t%s\t%d\t%d\t%d\t%s\n", r.Name, r.Addresses(), r.Pods, r.Traffic.Packets, r.Traffic.Bytes, partner)
 		}
 	}
 	printNames(t, s.Names, now)

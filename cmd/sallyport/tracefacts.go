@@ -32,7 +32,8 @@ func (s traceSources) collect(q trace.Question, probe bool, echoURL string) (tra
 	if !probe {
 		return s.queryPacket(q)
 	}
-	to := net.JoinHostPort(cmp.Or(q.Host, q.Packet.Dst.String()), strconv.Itoa(int(q.Packet.Port))) + "/" + q.Packet.Protocol.String()
+	hostPort := net.JoinHostPort(cmp.Or(q.Host, q.Packet.Dst.String()), strconv.Itoa(int(q.Packet.Port)))
+	to := hostPort + "/" + q.Packet.Protocol.String()
 	probed, err := s.probe(to)
 	if err != nil {
 		return trace.Facts{}, err
@@ -146,7 +147,8 @@ func (t *traceFlags) probeFromPod(ctx context.Context, client *kube.Client, q tr
 			return p, err
 		}
 	}
-	output, err := client.RunEphemeral(ctx, q.Namespace, q.Pod, image, append([]string{"probe", "--report", kube.ReportFile}, args...))
+	command := append([]string{"probe", "--report", kube.ReportFile}, args...)
+	output, err := client.RunEphemeral(ctx, q.Namespace, q.Pod, image, command)
 	if err != nil {
 		return p, fmt.Errorf("--probe: %w", err)
 	}

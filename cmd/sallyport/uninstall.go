@@ -30,7 +30,8 @@ is 1 if any other node is not clean in time.`,
 			if err != nil {
 				return err
 			}
-			for flag, value := range map[string]string{"namespace": cfg.Namespace, "gateway": cfg.Gateway, "agent": cfg.Agent, "cleanup": cfg.Cleanup} {
+			required := map[string]string{"namespace": cfg.Namespace, "gateway": cfg.Gateway, "agent": cfg.Agent, "cleanup": cfg.Cleanup}
+			for flag, value := range required {
 				if value == "" {
 					err = errors.Join(err, fmt.Errorf("--%s is missing: give the name as in the release", flag))
 				}

@@ -199,7 +199,8 @@ func (t Timeouts) shortAndEnding() (short, ending time.Duration) {
 // entry with 290 s left of 300 s has idled for 10 s. It is not known which short timeout the last packet has set, so all are
 // tried. The kernel reports the time left in whole seconds, rounded down.
 func (t Timeouts) hasIdled(e *Entry, idle time.Duration) bool {
-	return idle == 0 || !slices.ContainsFunc([]time.Duration{t.unacknowledged, t.retransmitted, t.tcp[tcpClose]}, func(set time.Duration) bool {
+	shortTimeouts := []time.Duration{t.unacknowledged, t.retransmitted, t.tcp[tcpClose]}
+	return idle == 0 || !slices.ContainsFunc(shortTimeouts, func(set time.Duration) bool {
 		return e.Timeout <= set && e.Timeout+time.Second > set-idle
 	})
 }

@@ -23,7 +23,8 @@ func newReadWaiter(socket int) (*readWaiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(unix.SetNonblock(fd, true), unix.EpollCtl(fd, unix.EPOLL_CTL_ADD, socket, &unix.EpollEvent{Events: unix.EPOLLONESHOT})); err != nil {
+	disarmed := &unix.EpollEvent{Events: unix.EPOLLONESHOT}
+	if err := errors.Join(unix.SetNonblock(fd, true), unix.EpollCtl(fd, unix.EPOLL_CTL_ADD, socket, disarmed)); err != nil {
 		return nil, errors.Join(err, unix.Close(fd))
 	}
 	b := &readWaiter{File: os.NewFile(uintptr(fd), "epoll"), socket: socket}

@@ -115,7 +115,8 @@ func syncRules(ctx context.Context, family inet.Family, tag string, want map[net
 func pending(ctx context.Context, family inet.Family, tag string, want map[netfilter.Hook][][]string) (found []netfilter.Pending) {
 	_ = compare(ctx, family, tag, want, func(c change) error { // Keep reports a failure to list
 		if len(c.add) > len(c.remove) {
-			found = append(found, netfilter.Pending{Object: "chain " + c.chain + " of " + c.name, Text: "lacks some of Sallyport's accept rules"})
+			chain := "chain " + c.chain + " of " + c.name
+			found = append(found, netfilter.Pending{Object: chain, Text: "lacks some of Sallyport's accept rules"})
 		}
 		return nil
 	})
@@ -186,7 +187,8 @@ func (c change) apply(ctx context.Context, tag string) error {
 	for _, line := range c.remove {
 		// Delete the rule as it was listed, without "-A CHAIN". If an equal rule has just been added, iptables deletes the first
 		// match, which is the old one.
-		if err := subprocess.WithTimeout(ctx, func() error { return c.program.Delete("filter", c.chain, strings.Fields(line)[2:]...) }); err != nil {
+		deleteRule := func() error { return c.program.Delete("filter", c.chain, strings.Fields(line)[2:]...) }
+		if err := subprocess.WithTimeout(ctx, deleteRule); err != nil {
 			return err
 		}
 	}

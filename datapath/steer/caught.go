@@ -80,7 +80,8 @@ func (c *Caught) Add(n Node, hairpin cluster.Hairpin, responses Responses) {
 		}
 	}
 	// Cilium translates Services before the programs see a packet. In native routing mode it masquerades nothing into the pod pool.
-	holds := slices.DeleteFunc(slices.Clone(n.Holds), func(h cluster.Hold) bool { return ifDNATed(h) || (h.IfMasqueraded && !n.Overlay) })
+	cannotCatch := func(h cluster.Hold) bool { return ifDNATed(h) || (h.IfMasqueraded && !n.Overlay) }
+	holds := slices.DeleteFunc(slices.Clone(n.Holds), cannotCatch)
 
 	for _, pod := range n.Pods.Known {
 		c.Pods[pod] = Sender{}

@@ -109,7 +109,8 @@ func (n Node) BlockedCIDRs() (sources, destinations []netip.Prefix) {
 		for _, cidr := range h.From.UnknownIn {
 			from = append(from, nf.Target{CIDR: cidr, Except: singleAddrs(n.Pods.Known)})
 		}
-		destinations = append(destinations, nf.Cover(slices.Concat(slices.Concat(h.To.Classes...), h.To.DefaultTargets), h.To.Except...)...)
+		targets := slices.Concat(slices.Concat(h.To.Classes...), h.To.DefaultTargets)
+		destinations = append(destinations, nf.Cover(targets, h.To.Except...)...)
 	}
 	to := make([]nf.Target, len(destinations))
 	for i, cidr := range destinations {

@@ -24,7 +24,8 @@ func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
 	}
 	t.Sets = append(t.Sets, nf.Set{Name: vips, Addrs: cluster.SortedAddrs(addrs)})
 	// The classifier, a lookup in nftables maps, yields 1 for a source that may connect to the port.
-	t.Classifiers = append(t.Classifiers, cluster.CallerClassifier(callers, h.Callbacks, func(cluster.PlannedCallback, netip.Prefix) uint32 { return 1 }))
+	isAllowed := func(cluster.PlannedCallback, netip.Prefix) uint32 { return 1 }
+	t.Classifiers = append(t.Classifiers, cluster.CallerClassifier(callers, h.Callbacks, isAllowed))
 	t.LoadBalancers = append(t.LoadBalancers, cluster.CallbackDNAT(endpoints, h.Callbacks))
 	t.Chains = append(t.Chains,
 		// Match only packets without Sallyport's fwmark bits. A packet that has them belongs to a gateway on this host.

@@ -73,7 +73,9 @@ func newBuilder(n Node) *builder {
 	for _, v := range n.VIPs {
 		vip := v.VIP.String()
 		b.markOfVIP[v.VIP], b.vipTunnelAddrs = v.Mark, append(b.vipTunnelAddrs, v.Inside)
-		b.chainForNew[v.Mark], b.chainForPinned[v.Mark], b.chainForCallback[v.Mark] = toVIPPrefix+vip, toVIPPrefix+"pinned-"+vip, "called-by-"+vip
+		b.chainForNew[v.Mark] = toVIPPrefix + vip
+		b.chainForPinned[v.Mark] = toVIPPrefix + "pinned-" + vip
+		b.chainForCallback[v.Mark] = "called-by-" + vip
 		// Leave out a VIP whose tunnel address is, by mistake, also a node's address (InsideIsNodeAddr). Tunnel packets from that
 		// address may be replies through other VIPs of that node, and must not be taken for callbacks of this VIP.
 		if !v.InsideIsNodeAddr {
@@ -102,10 +104,11 @@ func (b *builder) classifierValue(r cluster.PlannedRoute) uint32 {
 // nodeSets returns the sets by which tunnel packets are checked. nodeSet has the nodes, and tunnelEndSet the nodes and the VIPs;
 // they are for outer sources. innerDstSet has the nodes and this node's pods, as inner destinations.
 func (b *builder) nodeSets() []nf.Set {
+	hasOwnChain := func(a netip.Addr) bool { return b.chainByOuterSource[a] != "" }
 	return []nf.Set{
 		// plan.Peers are the addresses of all nodes. The VIPs' tunnel addresses are left out of nodeSet, because a cloud
 		// provider may list a VIP as an address of the node that holds it.
-		{Name: nodeSet, Addrs: slices.DeleteFunc(slices.Clone(b.Plan.Peers), func(a netip.Addr) bool { return b.chainByOuterSource[a] != "" })},
+		{Name: nodeSet, Addrs: slices.DeleteFunc(slices.Clone(b.Plan.Peers), hasOwnChain)},
 		{Name: innerDstSet, Addrs: cluster.SortedAddrs(slices.Concat(b.Pods.Known, b.Plan.Peers)), Inner: true},
 		{Name: tunnelEndSet, Addrs: cluster.SortedAddrs(slices.Concat(b.vipTunnelAddrs, b.Plan.Peers))},
 	}

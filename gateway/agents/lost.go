@@ -53,7 +53,9 @@ func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err e
 			o := e.Original
 			isWanted := e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))]
 			if isWanted && len(open) < maxListed {
-				open = append(open, holderapi.Connection{Pod: netip.AddrPortFrom(o.Src, o.SrcPort), Partner: netip.AddrPortFrom(o.Dst, o.DstPort)})
+				pod := netip.AddrPortFrom(o.Src, o.SrcPort)
+				partner := netip.AddrPortFrom(o.Dst, o.DstPort)
+				open = append(open, holderapi.Connection{Pod: pod, Partner: partner})
 			}
 			return false // Dump need not keep the entry
 		})

@@ -199,7 +199,8 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 					add(Gap{laterOf(t.from, t.to.Add(-maxWriteDelay)), t.to, t.vip, t.holder, r.Cause})
 				}
 			case r.Gateway == t.holder: // the holder has lost events since its previous line
-				add(Gap{laterOf(t.from, l.Previous.Add(-maxWriteDelay)), earlierOf(t.to, r.Time), t.vip, t.holder, cmp.Or(r.Cause, "unknown")})
+				gapStart := laterOf(t.from, l.Previous.Add(-maxWriteDelay))
+				add(Gap{gapStart, earlierOf(t.to, r.Time), t.vip, t.holder, cmp.Or(r.Cause, "unknown")})
 			}
 		}
 	}

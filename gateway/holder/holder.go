@@ -219,7 +219,8 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		}},
 		{Name: "gossip", Priority: priority.Urgent, Run: func(context.Context) error {
 			// If the port is in use, the error names the process that has it.
-			return portowner.PortTaken(portowner.PortTaken(o.cfg.Gossip.Run(untilElectionEnds), "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
+			gossipErr := o.cfg.Gossip.Run(untilElectionEnds)
+			return portowner.PortTaken(portowner.PortTaken(gossipErr, "udp", o.cfg.GossipPort), "tcp", o.cfg.GossipPort)
 		}},
 		{Name: "keeper", Priority: priority.Urgent, Run: func(context.Context) error {
 			defer endLeaseApplier()

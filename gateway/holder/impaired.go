@@ -113,7 +113,8 @@ func (o *Owner) confirmedImpairedMoves() map[string][]string {
 	for name, successors := range o.electionLoop.impairedMoves() {
 		addr := o.electionLoop.vips[name].Addr
 		// Drop the successors that lack the VIP's conntrack entries, which Mirror replicates.
-		successors = slices.DeleteFunc(successors, func(successor string) bool { return o.cfg.Mirror.WhyNotReady(addr, successor) != "" })
+		isNotReady := func(successor string) bool { return o.cfg.Mirror.WhyNotReady(addr, successor) != "" }
+		successors = slices.DeleteFunc(successors, isNotReady)
 		// Check that the fault is still there, because the election learns of its end a moment later.
 		harmed := o.watch.faultsOf(addr).OfHolder() != 0
 		if harmed && len(successors) > 0 && !o.handovers.isActive(addr) {

@@ -27,7 +27,8 @@ func (o *Owner) CheckVotersReachable() error {
 		return m.Self || m.Name == "" || isGone
 	})
 	// A member with an RTT has answered a gossip probe already. Any other is pinged now, by Gossip.Answers.
-	err := e.electors.checkReachable(o.cfg.Name, live, othersVoters, func(m gossip.Member) bool { return o.votersReached.Load() || m.RTT > 0 || o.cfg.Gossip.Answers(m) })
+	answers := func(m gossip.Member) bool { return o.votersReached.Load() || m.RTT > 0 || o.cfg.Gossip.Answers(m) }
+	err := e.electors.checkReachable(o.cfg.Name, live, othersVoters, answers)
 	if err == nil && len(live) > 0 {
 		o.votersReached.Store(true)
 	}

@@ -142,7 +142,11 @@ func (o *Owner) moveToMatchingNode(ctx context.Context, v vip.VIP, successors []
 	accepted := o.electionLoop.accepted(v.Addr, began)
 	// Drop the gateways that do not match node=, that have worse faults than this one, or that lack the conntrack entries.
 	maps.DeleteFunc(accepted, func(name string, h election.Health) bool {
-		return !slices.Contains(successors, name) || h.Faults.Compare(o.watch.faultsOf(v.Addr)) > 0 || o.cfg.Mirror.WhyNotReady(v.Addr, name) != ""
+		if !slices.Contains(successors, name) {
+			return true
+		}
+		hasMoreFaults := h.Faults.Compare(o.watch.faultsOf(v.Addr)) > 0
+		return hasMoreFaults || o.cfg.Mirror.WhyNotReady(v.Addr, name) != ""
 	})
 	if len(accepted) == 0 {
 		return

@@ -142,7 +142,8 @@ func (o *Owner) Problems() []cluster.Problem {
 	// occupied has the problems of the VIP addresses that this host uses for something else. LeftBehind reports those of the
 	// other addresses that software such as keepalived has left here. o.listings reports the Nodes that list a VIP as their address.
 	occupied, others := o.OccupiedProblems()
-	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, check.LeftBehind(o.cfg.Host, others))
+	leftBehind := check.LeftBehind(o.cfg.Host, others)
+	problems := slices.Concat(o.watch.problems(), o.selectionProblems(), o.listings.problems(), occupied, leftBehind)
 	problems = append(problems, o.cfg.Gossip.Problems()...)
 	for _, text := range o.electionLoop.problems() {
 		problems = append(problems, cluster.GatewaysDisagree.On(cluster.KindGateway.Named(o.cfg.NodeName), text))

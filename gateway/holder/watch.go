@@ -82,7 +82,8 @@ func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, fenceI
 // removed when an earlier run left them behind.
 func (w *watch) fencedAddrs() []netip.Addr {
 	all := slices.Collect(maps.Values(w.vips()))
-	return slices.DeleteFunc(vip.Addrs(all), func(a netip.Addr) bool { return slices.Contains(w.ownAddrs, a) || slices.Contains(w.routers, a) })
+	isTaken := func(a netip.Addr) bool { return slices.Contains(w.ownAddrs, a) || slices.Contains(w.routers, a) }
+	return slices.DeleteFunc(vip.Addrs(all), isTaken)
 }
 
 // run sends every change of eligibility to the election until the context ends. A gateway is not eligible before the state of its

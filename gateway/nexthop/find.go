@@ -204,6 +204,7 @@ func (f *finder) lookUp(l lookup) []uplink.Hop {
 }
 
 func firstSorted(n int, set map[uplink.Hop]bool) []uplink.Hop {
-	hops := slices.SortedFunc(maps.Keys(set), func(a, b uplink.Hop) int { return cmp.Or(a.Router.Compare(b.Router), a.Index-b.Index) })
+	byRouter := func(a, b uplink.Hop) int { return cmp.Or(a.Router.Compare(b.Router), a.Index-b.Index) }
+	hops := slices.SortedFunc(maps.Keys(set), byRouter)
 	return hops[:min(n, len(hops))]
 }

@@ -42,7 +42,8 @@ func (f *finder) hopsByRoute(v vip.VIP) (hopsByRoute []routeHops) {
 			}
 		}
 		if len(hops) > 0 {
-			hopsByRoute = append(hopsByRoute, routeHops{route.Name, firstSorted(len(hops), hops), route.Sources.Of(v.Addr) != v.Addr}) // all hops, sorted
+			sortedHops := firstSorted(len(hops), hops)
+			hopsByRoute = append(hopsByRoute, routeHops{route.Name, sortedHops, route.Sources.Of(v.Addr) != v.Addr}) // all hops, sorted
 		}
 	}
 	return hopsByRoute

@@ -52,7 +52,8 @@ type link struct {
 // source of the VIP's ARP or NDP requests: the VIP itself, or its second address to which nodes tunnel (via= in --vip). areRouters
 // is false if the hops are partners on the link.
 func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters bool) (paths []path) {
-	usesVIPItself := slices.ContainsFunc(f.plan.Routes, func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) })
+	sendsFromVIP := func(r cluster.PlannedRoute) bool { return slices.Contains(r.EgressIPs(), v.Addr) }
+	usesVIPItself := slices.ContainsFunc(f.plan.Routes, sendsFromVIP)
 	for _, hop := range hops {
 		iface, resolves := f.host.ResolvesNeighbours(hop.Index)
 		if !resolves || slices.Contains(f.vipAddrs, hop.Router) {

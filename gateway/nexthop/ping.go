@@ -20,7 +20,8 @@ func (w *Watch) PingProblems(ctx context.Context) []cluster.Problem {
 	w.mu.Lock()
 	// A path is one next hop (Hop) of one VIP. From is the VIP's address on that link, and ownAddr is this host's own address
 	// there.
-	paths := slices.DeleteFunc(slices.Clone(w.paths), func(p path) bool { return p.family == inet.IPv6 || !p.ownAddr.IsValid() || !w.holds(p.From) })
+	needsNoPing := func(p path) bool { return p.family == inet.IPv6 || !p.ownAddr.IsValid() || !w.holds(p.From) }
+	paths := slices.DeleteFunc(slices.Clone(w.paths), needsNoPing)
 	w.mu.Unlock()
 	problems := make([]cluster.Problem, len(paths))
 	var pinging sync.WaitGroup

@@ -87,7 +87,8 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 func (w *Watch) Undecided(addr netip.Addr) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return !w.searched || slices.ContainsFunc(w.paths, func(p path) bool { return p.vip == addr && w.nextHopProbers[p.link].Undecided(p.Hop) })
+	isUndecided := func(p path) bool { return p.vip == addr && w.nextHopProbers[p.link].Undecided(p.Hop) }
+	return !w.searched || slices.ContainsFunc(w.paths, isUndecided)
 }
 
 // explain returns what is wrong with the path, or "". The next hop's last ARP reply came from replyMAC.

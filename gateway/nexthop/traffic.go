@@ -73,7 +73,8 @@ func (w *Watch) watchTraffic(unansweredPaths map[vipLink][]path) {
 		t.age++
 		for _, a := range t.sample.Read() {
 			// A segment is proof if it has arrived on this link, may have come through one of the paths, and acknowledges more.
-			if a.Index == l.index && slices.ContainsFunc(paths, func(p path) bool { return p.leadsTo(a.From.Addr()) }) && t.connections.Advances(a) {
+			leadsToSender := func(p path) bool { return p.leadsTo(a.From.Addr()) }
+			if a.Index == l.index && slices.ContainsFunc(paths, leadsToSender) && t.connections.Advances(a) {
 				// A switch port may pass the block and drop the VIP. So if a route has the VIP itself as its egress IP, a
 				// segment to the block is proof only for the block.
 				if a.To.Addr() != l.vip && paths[0].usesVIPItself {

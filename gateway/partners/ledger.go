@@ -65,7 +65,8 @@ type history struct {
 // recordKnown records an answer, and forgets the oldest target if there are too many.
 func (h *history) recordKnown(to netip.AddrPort, at time.Time) {
 	if h.known[to] = at; len(h.known) > maxTargets {
-		delete(h.known, slices.MinFunc(slices.Collect(maps.Keys(h.known)), func(a, b netip.AddrPort) int { return h.known[a].Compare(h.known[b]) }))
+		byAge := func(a, b netip.AddrPort) int { return h.known[a].Compare(h.known[b]) }
+		delete(h.known, slices.MinFunc(slices.Collect(maps.Keys(h.known)), byAge))
 	}
 }
 

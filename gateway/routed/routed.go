@@ -146,7 +146,9 @@ func (a *Announcer) SendCopiesIf(may func(vip netip.Addr) bool) { a.mayCopy = ma
 func (a *Announcer) SetNodes(nodes []cluster.Node) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.nodesKnown = true; !slices.EqualFunc(nodes, a.nodes, func(a, b cluster.Node) bool { return a.Name == b.Name && slices.Equal(a.Addrs, b.Addrs) }) {
+	a.nodesKnown = true
+	sameNode := func(a, b cluster.Node) bool { return a.Name == b.Name && slices.Equal(a.Addrs, b.Addrs) }
+	if !slices.EqualFunc(nodes, a.nodes, sameNode) {
 		a.nodes = nodes
 		a.Wake()
 	}
@@ -200,7 +202,10 @@ func (a *Announcer) syncSegment() error {
 	}
 	a.mu.Lock()
 	a.underlays = device.Underlays
-	a.relayInstalled, a.failure, a.uplinkFaults, a.silentGateways = a.relayInstalled || installed, failure, uplinkFaults, a.members.silent(now)
+	a.relayInstalled = a.relayInstalled || installed
+	a.failure = failure
+	a.uplinkFaults = uplinkFaults
+	a.silentGateways = a.members.silent(now)
 	a.mu.Unlock()
 	a.env.Changed() // makes the election call Unfit again
 	return err

@@ -130,7 +130,8 @@ func (s *Sweeper) saveDeletedRoutes() {
 
 // recordDeletedRoutes records the routes with the given IDs, which were deleted while they had open connections.
 func (s *Sweeper) recordDeletedRoutes(routeIDs map[uint16]bool) {
-	maps.DeleteFunc(s.deletedRoutes, func(_ string, record deletedRoute) bool { return time.Since(record.Deleted) > deletedRouteKeptFor })
+	hasExpired := func(_ string, record deletedRoute) bool { return time.Since(record.Deleted) > deletedRouteKeptFor }
+	maps.DeleteFunc(s.deletedRoutes, hasExpired)
 	for _, r := range s.markedRoutes { // the routes that the IDs in the ct marks refer to
 		if !routeIDs[r.ID] {
 			continue
@@ -139,7 +140,8 @@ func (s *Sweeper) recordDeletedRoutes(routeIDs map[uint16]bool) {
 			s.deletedRoutes = map[string]deletedRoute{}
 		}
 		held := s.held()
-		s.deletedRoutes[r.Name] = deletedRoute{r.Created, time.Now(), slices.DeleteFunc(slices.Clone(r.VIPs), func(vip netip.Addr) bool { return !held[vip] })}
+		heldVIPs := slices.DeleteFunc(slices.Clone(r.VIPs), func(vip netip.Addr) bool { return !held[vip] })
+		s.deletedRoutes[r.Name] = deletedRoute{r.Created, time.Now(), heldVIPs}
 	}
 }
 

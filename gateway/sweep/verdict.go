@@ -158,7 +158,8 @@ func blocksServiceCaller(callbacks []cluster.PlannedCallback, e *conntrack.Entry
 		return cluster.HasStaleEndpoint(callbacks, protocol, netip.AddrPortFrom(o.Dst, o.DstPort), netip.AddrPortFrom(r.Src, r.SrcPort))
 	}
 	at := netip.AddrPortFrom(r.Dst, r.DstPort)
-	return cluster.HasStaleEndpoint(callbacks, protocol, at, netip.AddrPortFrom(o.Src, o.SrcPort)) && cluster.ServiceFor(callbacks, protocol, o.Dst, at) != ""
+	isStale := cluster.HasStaleEndpoint(callbacks, protocol, at, netip.AddrPortFrom(o.Src, o.SrcPort))
+	return isStale && cluster.ServiceFor(callbacks, protocol, o.Dst, at) != ""
 }
 
 // hasRemovedSource reports whether an unanswered UDP flow is SNATed to an egress IP that its route r no longer has. Such a flow

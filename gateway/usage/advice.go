@@ -31,7 +31,8 @@ const maxAdvised = 4
 // them, like all packets of a VIP that it does not hold. They can fail on the holder too: see
 // TestStatusAdvisesExceptForAPublishedPortOfAGatewaysNode in e2e.
 func adviceForNodes(partners []netip.Addr, subnets []netip.Prefix) (advice string) {
-	near := slices.DeleteFunc(cluster.SortedAddrs(partners), func(partner netip.Addr) bool { return !cidrs.Contain(subnets, partner) })
+	isRemote := func(partner netip.Addr) bool { return !cidrs.Contain(subnets, partner) }
+	near := slices.DeleteFunc(cluster.SortedAddrs(partners), isRemote)
 	for _, partner := range near[:min(len(near), maxAdvised)] {
 		advice += fmt.Sprintf("; if a node has %s, add %s to the destination's except", partner, netip.PrefixFrom(partner, partner.BitLen()))
 	}

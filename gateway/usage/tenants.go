@@ -94,7 +94,8 @@ func (t *tenants) evaluate(cfg snat.Config, usage snat.Usage, table snat.Conntra
 	defer t.mu.Unlock()
 	result.everRestricted = t.last.everRestricted || len(result.restrictions) > 0
 	// Scope leaves out the figures that only describe a restriction, and do not affect its rules.
-	changed = !slices.EqualFunc(result.restrictions, t.last.restrictions, func(a, b snat.Restriction) bool { return a.Scope() == b.Scope() })
+	sameScope := func(a, b snat.Restriction) bool { return a.Scope() == b.Scope() }
+	changed = !slices.EqualFunc(result.restrictions, t.last.restrictions, sameScope)
 	t.last = result
 	return changed
 }

@@ -133,7 +133,8 @@ func (c *Census) Restrict(cfg *snat.Config, plan cluster.Plan) {
 	cfg.Restrictions = last.restrictions
 	cfg.EverRestricted = last.everRestricted
 	// If the rules need rate limits and the kernel lacks them, leave them out. It would otherwise reject the whole table.
-	cfg.WithoutRates = (last.everRestricted || slices.ContainsFunc(plan.Routes, cluster.PlannedRoute.HasBandwidth)) && nft.LacksRates()
+	needsRates := last.everRestricted || slices.ContainsFunc(plan.Routes, cluster.PlannedRoute.HasBandwidth)
+	cfg.WithoutRates = needsRates && nft.LacksRates()
 }
 
 // run counts until the context ends.

@@ -155,7 +155,8 @@ func (f *Filter) removeFallback(ctx context.Context, routes *vxlan.Applier, fami
 	if f.table != steer.TableName || f.fallbackAbsent[family] {
 		return nil
 	}
-	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, family), routes.ApplyRoutes(ctx, prohibit.Plan(f.hostFirewall.accepts.Tunnel, family, nil, nil)))
+	noRoutes := prohibit.Plan(f.hostFirewall.accepts.Tunnel, family, nil, nil)
+	err := errors.Join(f.applier.Remove(ctx, steer.FallbackName, family), routes.ApplyRoutes(ctx, noRoutes))
 	f.fallbackAbsent[family] = err == nil
 	return err
 }
@@ -168,7 +169,8 @@ func (f *Filter) Remove(ctx context.Context, routes *vxlan.Applier, family inet.
 
 // RemoveBystanderGuard removes the CNI plugin's tables, if there are any.
 func (f *Filter) RemoveBystanderGuard(ctx context.Context) error {
-	return errors.Join(f.applier.Remove(ctx, steer.BystanderGuardName, inet.IPv4), f.applier.Remove(ctx, steer.BystanderGuardName, inet.IPv6))
+	remove := func(family inet.Family) error { return f.applier.Remove(ctx, steer.BystanderGuardName, family) }
+	return errors.Join(remove(inet.IPv4), remove(inet.IPv6))
 }
 
 // Run keeps the accept rules in the host's own firewall, until the context ends. The rules then stay, as the table

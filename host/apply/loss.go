@@ -83,7 +83,8 @@ const (
 // isSteady reports whether the drops are steady, and no packet passes. It replaces isOutage for the kinds of packets that a
 // firewall may deny on purpose, where one denied connection must not count as an outage.
 func (l *loss) isSteady(now time.Time) bool {
-	return l.blocked() && now.Sub(l.lastDropAt) <= steadyPause && min(l.lastDropAt.Sub(l.steadySince), l.lastDropAt.Sub(l.blockedSince)) >= steadyFor
+	lasted := min(l.lastDropAt.Sub(l.steadySince), l.lastDropAt.Sub(l.blockedSince))
+	return l.blocked() && now.Sub(l.lastDropAt) <= steadyPause && lasted >= steadyFor
 }
 
 // outageStaleAfter is how long after the last drop an outage may have been repaired unnoticed (see cluster.Outage.Stale).

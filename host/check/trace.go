@@ -122,7 +122,8 @@ func dumpSettled(ctx context.Context, dump func() ([]conntrack.Entry, error)) ([
 	}
 	reconcile.Pause(ctx, answerWithin)
 	entries, err = dump()
-	return slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return e.Status&conntrack.SeenReply == 0 && !waiting[e.Original] }), err
+	isLeftUnanswered := func(e conntrack.Entry) bool { return e.Status&conntrack.SeenReply == 0 && !waiting[e.Original] }
+	return slices.DeleteFunc(entries, isLeftUnanswered), err
 }
 
 // mostContacted limits the destinations that a trace lists, for a pod that crawls the internet.

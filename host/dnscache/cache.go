@@ -293,7 +293,8 @@ func (b *Cache) Merge(ofHolder Cache, now time.Time) (changed bool) {
 		b.Names = map[string]*Name{}
 	}
 	for name, n := range b.Names {
-		n.droppedByHolder = len(ofHolder.Names) > 0 && ofHolder.Names[name] == nil // an empty cache means that the holder has not answered yet
+		holderHasAnswered := len(ofHolder.Names) > 0
+		n.droppedByHolder = holderHasAnswered && ofHolder.Names[name] == nil
 	}
 	for name, holderEntry := range ofHolder.Names {
 		n := b.Names[name]
@@ -303,7 +304,12 @@ func (b *Cache) Merge(ofHolder Cache, now time.Time) (changed bool) {
 		}
 		n.lastInUse = now // only the holder sees connections, so any of its names may be in use
 		changed = changed || !sameTargets(n.Targets, holderEntry.Targets) || holderEntry.LastQueried.Sub(n.LastQueried) > touchEvery/2
-		n.TTL, n.Failure, n.Since, n.LastQueried, n.Targets, n.next = holderEntry.TTL, holderEntry.Failure, holderEntry.Since, holderEntry.LastQueried, slices.Clone(holderEntry.Targets), time.Time{}
+		n.TTL = holderEntry.TTL
+		n.Failure = holderEntry.Failure
+		n.Since = holderEntry.Since
+		n.LastQueried = holderEntry.LastQueried
+		n.Targets = slices.Clone(holderEntry.Targets)
+		n.next = time.Time{}
 		merged := slices.Clone(holderEntry.Addresses)
 		for _, mine := range n.Addresses {
 			if !slices.ContainsFunc(merged, func(a Address) bool { return a.Addr == mine.Addr }) {
@@ -316,7 +322,8 @@ func (b *Cache) Merge(ofHolder Cache, now time.Time) (changed bool) {
 		before := n.Addresses
 		n.Addresses = merged
 		n.sortAndTrim()
-		changed = changed || !slices.EqualFunc(before, n.Addresses, func(a, b Address) bool { return a.Addr == b.Addr && a.Current() == b.Current() })
+		sameAddress := func(a, b Address) bool { return a.Addr == b.Addr && a.Current() == b.Current() }
+		changed = changed || !slices.EqualFunc(before, n.Addresses, sameAddress)
 	}
 	return changed
 }
@@ -352,7 +359,8 @@ func (b *Cache) Sanitize() {
 			delete(b.Names, name)
 			continue
 		}
-		n.Addresses = slices.DeleteFunc(n.Addresses, func(a Address) bool { return !a.Addr.IsValid() || a.Addr.Zone() != "" || a.Addr.Is4In6() })
+		isUnusable := func(a Address) bool { return !a.Addr.IsValid() || a.Addr.Zone() != "" || a.Addr.Is4In6() }
+		n.Addresses = slices.DeleteFunc(n.Addresses, isUnusable)
 		n.sortAndTrim()
 	}
 }

@@ -40,7 +40,8 @@ func (ts Transitions) Next(before, routes []cluster.Route, resolved func(r clust
 		// If the edit adds hostnames, all earlier destinations count as replaced at first. The next step takes back those that
 		// the route still has.
 		if added := without(hostsOf(r.Destinations), hostsOf(destinationsBefore[r.Name])); len(added) > 0 {
-			t = Transition{Replaced: slices.Concat(t.Replaced, withoutDestinations(destinationsBefore[r.Name], t.Replaced)), Hosts: slices.Concat(t.Hosts, added)}
+			newlyReplaced := withoutDestinations(destinationsBefore[r.Name], t.Replaced)
+			t = Transition{Replaced: slices.Concat(t.Replaced, newlyReplaced), Hosts: slices.Concat(t.Hosts, added)}
 		}
 		if t.Replaced = withoutDestinations(t.Replaced, r.Destinations); len(t.Replaced) == 0 {
 			continue

@@ -28,7 +28,8 @@ func mergedUDP(h Host) (out []cluster.Problem) {
 func podTunnels(hosts []Host) (out []cluster.Problem) {
 	mayHold := map[string]bool{}
 	for _, h := range hosts {
-		if h.Program == "gateway" && slices.ContainsFunc(h.VIPs, func(v VIP) bool { return v.WhyIneligible != status.VoteOnly && !v.ExcludedByNode }) {
+		isEligible := func(v VIP) bool { return v.WhyIneligible != status.VoteOnly && !v.ExcludedByNode }
+		if h.Program == "gateway" && slices.ContainsFunc(h.VIPs, isEligible) {
 			mayHold[h.Node] = true
 		}
 	}

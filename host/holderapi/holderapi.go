@@ -98,7 +98,8 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	}
 	s.requestLimit = semaphore.New(maxRequests, maxRequestsPerHost)
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+path, s.limited(func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }))
+	serveVIP := func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.serve(w, r, from, vip) }
+	mux.HandleFunc("GET "+path, s.limited(serveVIP))
 	mux.HandleFunc("GET "+path+"/{vip}", s.relayed(s.limited(s.serveOrRelay)))
 	mux.HandleFunc("PUT "+helloPath, s.limited(s.handleHello))
 	mux.HandleFunc("GET "+connectionsPath, s.onlyNodes(at.Addr(), s.listConnections))

@@ -9,7 +9,8 @@ import (
 func NewRegistry(own ...prometheus.Collector) *prometheus.Registry {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(own...)
-	registry.MustRegister(nonRealTimeCollector{collectors.NewGoCollector()}, nonRealTimeCollector{collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})})
+	process := collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})
+	registry.MustRegister(nonRealTimeCollector{collectors.NewGoCollector()}, nonRealTimeCollector{process})
 	return registry
 }
 

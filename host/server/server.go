@@ -75,7 +75,8 @@ func Serve(ctx context.Context, addr, tokenFile string, p Program, metrics *Metr
 		mux.HandleFunc("GET "+OutsidePath("{name}", "/{path}"), access.protect(access.forward(f)))
 	}
 	// The metrics name no pods, and need no token. refuseRebinding guards against DNS rebinding by a web page.
-	mux.Handle("GET /metrics", refuseRebinding(withWriteDeadline(promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}))))
+	metricsPage := promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8})
+	mux.Handle("GET /metrics", refuseRebinding(withWriteDeadline(metricsPage)))
 	if more, ok := p.(interface {
 		Handlers() map[string]http.Handler
 	}); ok {

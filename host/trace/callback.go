@@ -80,9 +80,11 @@ func (w *walk) call() {
 	}
 	// filter checks the holder's nftables in two steps: "admission" for the sets, and "gateway's rules". It sets these names, so
 	// beginStep sets only the node.
-	w.beginStep("", holder.Node).filter(holder.Common, "admission", "gateway's rules", fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to))
+	found := fmt.Sprintf("%s to %s is in the kernel", w.Question.From, to)
+	w.beginStep("", holder.Node).filter(holder.Common, "admission", "gateway's rules", found)
 	// This step fails if the holder's tunnel device, ip rules or routes still lack something (PendingTunnel).
-	w.checkPresent("gateway's tunnel", slices.Concat(holder.PendingTunnel.Device, holder.PendingTunnel.Rules, holder.PendingTunnel.Routes), "the routes to the pods are present")
+	pending := slices.Concat(holder.PendingTunnel.Device, holder.PendingTunnel.Rules, holder.PendingTunnel.Routes)
+	w.checkPresent("gateway's tunnel", pending, "the routes to the pods are present")
 	w.address(holder, to.Dst) // checks that the holder has the VIP, and that no other host claims it
 	w.impairments(holder)     // reports the holder's faults that harm the VIP's traffic
 	w.readErrors(holder.Common)
@@ -99,10 +101,12 @@ func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	w.beginStep("consent", g.Node)
 	switch {
 	case len(call.Routes) == 0:
-		w.add(Wrong, fmt.Sprintf("%s is the VIP of no EgressRoute", to.Dst), "a route with this VIP", "correct the address, or give a route this VIP")
+		found := fmt.Sprintf("%s is the VIP of no EgressRoute", to.Dst)
+		w.add(Wrong, found, "a route with this VIP", "correct the address, or give a route this VIP")
 		return false
 	case len(call.From) == 0:
-		w.add(Wrong, fmt.Sprintf("EgressRoute %s has no callback on port %d/%s", routes, to.Port, to.Protocol), "a callback with the port", "add the port and its callers to spec.callbacks")
+		found := fmt.Sprintf("EgressRoute %s has no callback on port %d/%s", routes, to.Port, to.Protocol)
+		w.add(Wrong, found, "a callback with the port", "add the port and its callers to spec.callbacks")
 		return false
 	}
 	w.ok("EgressRoute %s allows %s to connect to port %d/%s", routes, commaList(call.From), to.Port, to.Protocol)
@@ -123,7 +127,9 @@ func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	w.name = "caller"
 	switch {
 	case !cidrs.Contain(call.From, from):
-		w.add(Wrong, fmt.Sprintf("%s is not among the allowed callers: %s", from, commaList(call.From)), "a CIDR that contains the caller", "add it to from in spec.callbacks of EgressRoute "+routes)
+		found := fmt.Sprintf("%s is not among the allowed callers: %s", from, commaList(call.From))
+		fix := "add it to from in spec.callbacks of EgressRoute " + routes
+		w.add(Wrong, found, "a CIDR that contains the caller", fix)
 		return false
 	case !cidrs.Contain(call.Admitted, from):
 		w.add(Wrong, fmt.Sprintf("Service %s allows fewer callers than the route, and %s is not among them: %s", call.Service, from, commaList(call.Admitted)),

@@ -69,7 +69,8 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 				c.From.Port(), c.Translated), vip.String(), "another SNAT rule on the gateway's host comes first: sallyport doctor shows the chain")
 		}
 	}
-	w.sawWorkingConnection = gotReply && slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && c.Translated.Addr() == vip })
+	worksThroughVIP := func(c Connection) bool { return c.Answered && c.Translated.Addr() == vip }
+	w.sawWorkingConnection = gotReply && slices.ContainsFunc(h.Connections, worksThroughVIP)
 	switch n := len(h.Connections); {
 	case n > 0 && answered == 0:
 		w.add(Note, fmt.Sprintf("%d SNATed to %s, none was answered", n, vip), "answers", "check that the partner, and any firewall on the path, allows "+vip.String())
@@ -99,7 +100,8 @@ func (w *walk) lostInTunnel(h Gateway, unanswered []netip.AddrPort) {
 		found = fmt.Sprintf("no connection was answered, and no ping of any size comes back from %s", remote)
 	// The next case applies if the holder has seen a reply that the pod's node has not.
 	case slices.ContainsFunc(h.Connections, func(c Connection) bool { return c.Answered && slices.Contains(unanswered, c.From) }):
-		found, sender, receiver = "replies went into the tunnel to "+tunnelEnd(h.ReplyTunnelEnd)+", and none came out of it", h.Node, node
+		found = "replies went into the tunnel to " + tunnelEnd(h.ReplyTunnelEnd) + ", and none came out of it"
+		sender, receiver = h.Node, node
 	default:
 		return
 	}

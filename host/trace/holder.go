@@ -77,7 +77,8 @@ func (w *walk) findHolder(vip netip.Addr) (h Gateway, held bool) {
 				but = "is not among the gateways that answered"
 				cure = "check why it does not answer, or " + cure
 			}
-			w.add(Unknown, fmt.Sprintf("%s holds %s according to %s, but %s", holder, vip, configured[0].Name, but), "an answer from the holder", cure+"; the remaining steps need its answer")
+			found := fmt.Sprintf("%s holds %s according to %s, but %s", holder, vip, configured[0].Name, but)
+			w.add(Unknown, found, "an answer from the holder", cure+"; the remaining steps need its answer")
 			return h, false
 		}
 		w.add(Wrong, "no gateway holds "+vip.String()+": "+w.whyNoHolder(configured), "one holder",
@@ -105,7 +106,8 @@ func (w *walk) notAVIP(addr netip.Addr, blocks cluster.Blocks) {
 		w.add(Wrong, found+", which accepts no inbound connections", "a VIP", "put the callbacks into a route with a VIP")
 		return
 	}
-	w.add(Wrong, found+", which the agent does not know", "the same blocks on agents and gateways", "give the agent the gateways' release and --vip")
+	fix := "give the agent the gateways' release and --vip"
+	w.add(Wrong, found+", which the agent does not know", "the same blocks on agents and gateways", fix)
 }
 
 // silentHolder returns the name of the holder if all answering gateways agree on one, and that gateway has not answered itself.
@@ -150,7 +152,8 @@ func (w *walk) whyNoHolder(configured []Gateway) string {
 	}
 	// If the VIP's option node= keeps best from holding it, prefer a gateway that may hold it and has a quorum. That one knows
 	// more about the cause.
-	if i := slices.IndexFunc(configured, func(g Gateway) bool { return !g.ExcludedByNode && len(g.Voters) >= g.Quorum }); best.ExcludedByNode && i >= 0 {
+	mayHold := func(g Gateway) bool { return !g.ExcludedByNode && len(g.Voters) >= g.Quorum }
+	if i := slices.IndexFunc(configured, mayHold); best.ExcludedByNode && i >= 0 {
 		best = configured[i]
 	}
 	switch {
@@ -198,7 +201,8 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	rest, snat := h.Common, h.Common
 	rest.PendingFilter = slices.DeleteFunc(slices.Clone(h.PendingFilter), isSNAT)
 	snat.PendingFilter = slices.DeleteFunc(slices.Clone(h.PendingFilter), func(p netfilter.Pending) bool { return !isSNAT(p) })
-	w.filter(rest, "admission", "gateway's rules", fmt.Sprintf("%s to %s from node %s is allowed", a.View.Addr, w.Question.Packet, a.Node))
+	allowed := fmt.Sprintf("%s to %s from node %s is allowed", a.View.Addr, w.Question.Packet, a.Node)
+	w.filter(rest, "admission", "gateway's rules", allowed)
 	w.limits(h)
 	var missing []string
 	for _, p := range snat.PendingFilter {
@@ -217,7 +221,8 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	case h.PartnerRoute.Device == h.Device:
 		w.add(Wrong, "the gateway's host routes the destination into the tunnel", "an interface of the host", "find the responsible rule with ip rule and ip route get")
 	case h.Interface != "" && h.PartnerRoute.Device != h.Interface:
-		w.add(Wrong, fmt.Sprintf("the VIP is on %s, but its traffic leaves through %s", h.Interface, h.PartnerRoute.Device), "the interface of the VIP",
+		found := fmt.Sprintf("the VIP is on %s, but its traffic leaves through %s", h.Interface, h.PartnerRoute.Device)
+		w.add(Wrong, found, "the interface of the VIP",
 			fmt.Sprintf("give the gateway's host a route to %s through %s, or put the VIP on %s", w.Question.Packet.Dst, h.Interface, h.PartnerRoute.Device))
 	default:
 		w.ok("to %s through %s", w.Question.Packet.Dst, h.PartnerRoute.Device)

@@ -16,9 +16,11 @@ func (w *walk) hostnameShadowed() {
 	explanation, name := w.Agent.View, w.Question.Host
 	// In the agent's explanation, Route is the route that wins the packet, and Candidates has a verdict for each route. Keep the
 	// routes that list the hostname and that match the packet too.
-	routesWithName := slices.DeleteFunc(slices.Clone(explanation.Candidates), func(c cluster.RouteVerdict) bool { return name == "" || c.WhyNoMatch != "" || !c.ListsHostname(name) })
+	lacksName := func(c cluster.RouteVerdict) bool { return name == "" || c.WhyNoMatch != "" || !c.ListsHostname(name) }
+	routesWithName := slices.DeleteFunc(slices.Clone(explanation.Candidates), lacksName)
 	// All is well if one of them has the same egress IP as the winner.
-	if len(routesWithName) == 0 || slices.ContainsFunc(routesWithName, func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, explanation.EgressIP()) }) {
+	hasSameEgressIP := func(c cluster.RouteVerdict) bool { return slices.Contains(c.EgressIPs, explanation.EgressIP()) }
+	if len(routesWithName) == 0 || slices.ContainsFunc(routesWithName, hasSameEgressIP) {
 		return
 	}
 	intended := routesWithName[0]
@@ -30,7 +32,8 @@ func (w *walk) hostnameShadowed() {
 // `sallyport trace --probe`: a route lists the hostname, but lacks the address that the pod has dialled.
 func (w *walk) unknownAddress(routes []cluster.RouteVerdict) string {
 	name := w.Question.Host
-	if w.Probe == nil || !w.Probe.Address.IsValid() || !slices.ContainsFunc(routes, func(c cluster.RouteVerdict) bool { return c.ListsHostname(name) && c.LacksAddress() }) {
+	lacksAddress := func(c cluster.RouteVerdict) bool { return c.ListsHostname(name) && c.LacksAddress() }
+	if w.Probe == nil || !w.Probe.Address.IsValid() || !slices.ContainsFunc(routes, lacksAddress) {
 		return ""
 	}
 	return fmt.Sprintf("the pod resolves %s differently from the gateways: remove the name from its hostAliases or /etc/hosts, "+

@@ -24,7 +24,8 @@ func (w *walk) node() bool {
 	if len(a.DivertedAt) > 0 && a.ApplyError == "" {
 		w.beginStep("BPF programs", a.Node).ok("packets that bypass netfilter are handed to it at %s", strings.Join(a.DivertedAt, ", "))
 	}
-	w.filter(a.Common, "sets", "rules", fmt.Sprintf("%s to %s is found in the kernel, and gets fwmark %#x", a.View.Addr, w.Question.Packet, a.Mark))
+	inKernel := fmt.Sprintf("%s to %s is found in the kernel, and gets fwmark %#x", a.View.Addr, w.Question.Packet, a.Mark)
+	w.filter(a.Common, "sets", "rules", inKernel)
 	w.checkPresent("ip rule", a.PendingTunnel.Rules, fmt.Sprintf("fwmark %#x has its ip rule", a.Mark))
 	// Check the device before the routes: if it is down, that is also why the routes are missing.
 	w.device("tunnel", a.Common)

@@ -35,7 +35,8 @@ func (w *walk) probe() {
 	case !p.Connected:
 		w.reportFailedProbe(*p, vip)
 	case p.Error != "": // the server accepted the connection, and then refused to serve it
-		w.add(Note, "the pod connected, but "+p.Error, "a server that waits for a request", "check that the partner's server allows "+sourceText(vip))
+		fix := "check that the partner's server allows " + sourceText(vip)
+		w.add(Note, "the pod connected, but "+p.Error, "a server that waits for a request", fix)
 	case p.SeenSource.IsValid():
 		w.checkSeenSource("the server", p.SeenSource, vip)
 	case w.Echo != nil:

@@ -59,7 +59,8 @@ func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 		}
 	}
 	if len(notAllowing) > 0 {
-		w.add(Note, fmt.Sprintf("these EgressRoutes do not allow namespace %s: %s", pod.Namespace, strings.Join(notAllowing, ", ")), "", "")
+		found := fmt.Sprintf("these EgressRoutes do not allow namespace %s: %s", pod.Namespace, strings.Join(notAllowing, ", "))
+		w.add(Note, found, "", "")
 	}
 	if !selected {
 		w.add(Wrong, "no route selects the pod", "", fix)

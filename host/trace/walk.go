@@ -104,7 +104,8 @@ func (w *walk) pod() bool {
 			w.add(Wrong, "there is no Pod "+name, "a running pod", "correct the name or the namespace")
 			return false
 		case api.Node == "" || len(api.Addrs) == 0:
-			w.add(Wrong, fmt.Sprintf("Pod %s is %s and has no address yet", name, api.Phase), "a running pod", "wait for it, or see kubectl describe pod")
+			found := fmt.Sprintf("Pod %s is %s and has no address yet", name, api.Phase)
+			w.add(Wrong, found, "a running pod", "wait for it, or see kubectl describe pod")
 			return false
 		}
 		w.ok("Pod %s is on node %s with address %s", name, api.Node, commaList(api.Addrs))
@@ -117,7 +118,8 @@ func (w *walk) pod() bool {
 				w.where, why = s.Where, "it does not answer: "+s.Why
 			}
 		}
-		w.add(Unknown, why, "an agent on the pod's node", "start the agent"+w.ifPlainHosts(", or query its host too with --http ssh://HOST")+"; the remaining steps need its answer")
+		fix := "start the agent" + w.ifPlainHosts(", or query its host too with --http ssh://HOST") + "; the remaining steps need its answer"
+		w.add(Unknown, why, "an agent on the pod's node", fix)
 		return false
 	}
 	w.beginStep("agent's view", w.Agent.Node)
@@ -230,16 +232,19 @@ func (w *walk) selection() bool {
 	case len(badlyAnnotated) > 0 && (len(selecting) == 0 || annotatedRouteMatches()):
 		c := badlyAnnotated[0]
 		if !c.Exists {
-			w.beginStep("selection", w.Agent.Node).add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist", c.SelectedBy, c.Route),
+			found := fmt.Sprintf("%s lists EgressRoute %s, which does not exist", c.SelectedBy, c.Route)
+			w.beginStep("selection", w.Agent.Node).add(Wrong, found,
 				"the name of an existing route", "create it, or correct the annotation sallyport.dev/egress-routes")
 			break
 		}
 		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", c.Route, c.SelectedBy)
-		w.beginStep("access", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s does not allow namespace %s", c.Route, w.Question.Namespace),
+		found := fmt.Sprintf("EgressRoute %s does not allow namespace %s", c.Route, w.Question.Namespace)
+		w.beginStep("access", w.Agent.Node).add(Wrong, found,
 			"a route that allows the namespace", "remove the route from the annotation; "+otherRouteAdvice)
 	case len(selecting) > 0 && selecting[0].Excluded(): // the destination is one of the cluster's own addresses
 		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", selecting[0].Route, selecting[0].SelectedBy)
-		w.beginStep("destination", w.Agent.Node).add(Wrong, fmt.Sprintf("EgressRoute %s: %s", selecting[0].Route, selecting[0].WhyNoMatch), "an address that a route can match",
+		found := fmt.Sprintf("EgressRoute %s: %s", selecting[0].Route, selecting[0].WhyNoMatch)
+		w.beginStep("destination", w.Agent.Node).add(Wrong, found, "an address that a route can match",
 			"trace the partner's own address: no route can match this one (for a Service, connect from a pod first, so that the node knows the endpoint)")
 	case len(selecting) > 0:
 		var why []string
@@ -248,7 +253,8 @@ func (w *walk) selection() bool {
 		}
 		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", selecting[0].Route, selecting[0].SelectedBy)
 		fix := "add it to the route's destinations, or remove it from except (for a Service, connect from a pod first, so that the node knows the endpoint); or " + otherRouteAdvice
-		w.beginStep("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes", cmp.Or(w.unknownAddress(selecting), fix))
+		cure := cmp.Or(w.unknownAddress(selecting), fix)
+		w.beginStep("destination", w.Agent.Node).add(Wrong, strings.Join(why, "; "), "a destination of one of the pod's routes", cure)
 	case len(alternatives) == 0:
 		w.beginStep("selection", w.Agent.Node).add(Wrong, "no route selects the pod: no route with this destination allows namespace "+w.Question.Namespace,
 			"a route that selects the pod", otherRouteAdvice)

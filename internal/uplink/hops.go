@@ -31,7 +31,9 @@ func Hops(to netip.Addr, index int) []Hop {
 // ForwardedHops is Hops for a packet with the fwmark that arrives on the interface with the index. The host's ip rules may send it to
 // another table than the host's own packets.
 func ForwardedHops(from, to netip.Addr, index int, mark uint32) []Hop {
-	return lookUp(to, nl.NewRtAttr(unix.RTA_SRC, from.AsSlice()), nl.NewRtAttr(unix.RTA_IIF, nl.Uint32Attr(uint32(index))), nl.NewRtAttr(unix.RTA_MARK, nl.Uint32Attr(mark)))
+	inInterface := nl.NewRtAttr(unix.RTA_IIF, nl.Uint32Attr(uint32(index)))
+	fwmark := nl.NewRtAttr(unix.RTA_MARK, nl.Uint32Attr(mark))
+	return lookUp(to, nl.NewRtAttr(unix.RTA_SRC, from.AsSlice()), inInterface, fwmark)
 }
 
 func lookUp(to netip.Addr, selectors ...*nl.RtAttr) []Hop {

@@ -32,7 +32,8 @@ func (a *Announcer) announceNewMACs() {
 				a.log.Warn("cannot answer ARP or NDP for the VIP", "vip", c.vip.Addr, "error", err)
 			}
 		}
-		if slices.EqualFunc(interfaceAddrs, c.interfaceAddrs, func(a, b layer2.InterfaceAddr) bool { return bytes.Equal(a.MAC, b.MAC) }) {
+		sameMAC := func(a, b layer2.InterfaceAddr) bool { return bytes.Equal(a.MAC, b.MAC) }
+		if slices.EqualFunc(interfaceAddrs, c.interfaceAddrs, sameMAC) {
 			continue
 		}
 		a.log.Info("the MAC address of the VIP's interface changed, announcing the VIP again", "vip", c.vip.Addr, "interface", c.vip.Interface)

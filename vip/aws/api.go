@@ -131,7 +131,8 @@ func (a *api) post(ctx context.Context, body string) (status int, text []byte, e
 		return 0, nil, err
 	}
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if err := v4.NewSigner().SignHTTP(ctx, a.keys, req, fmt.Sprintf("%x", sha256.Sum256([]byte(body))), "ec2", a.region, time.Now()); err != nil {
+	bodyHash := fmt.Sprintf("%x", sha256.Sum256([]byte(body)))
+	if err := v4.NewSigner().SignHTTP(ctx, a.keys, req, bodyHash, "ec2", a.region, time.Now()); err != nil {
 		return 0, nil, err
 	}
 	resp, err := a.client.Do(req)

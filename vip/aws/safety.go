@@ -173,5 +173,6 @@ func (m *Mover) CheckFirewall(ctx context.Context) error {
 			sources = append(sources, r.CIDRs...)
 		}
 	}
-	return vip.CheckSources(m.vip.Addr, fmt.Sprintf("the security groups of %s (%s)", m.eni.ID, strings.Join(m.eni.Groups, ", ")), sources)
+	groups := fmt.Sprintf("the security groups of %s (%s)", m.eni.ID, strings.Join(m.eni.Groups, ", "))
+	return vip.CheckSources(m.vip.Addr, groups, sources)
 }

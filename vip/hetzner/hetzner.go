@@ -141,7 +141,8 @@ func (m *Mover) CheckFirewall(ctx context.Context) error {
 		}
 		names = append(names, f.Name)
 	}
-	return vip.CheckSources(m.vip.Addr, fmt.Sprintf("the firewalls of the server %s (%s)", m.server.Name, strings.Join(names, ", ")), sources)
+	firewalls := fmt.Sprintf("the firewalls of the server %s (%s)", m.server.Name, strings.Join(names, ", "))
+	return vip.CheckSources(m.vip.Addr, firewalls, sources)
 }
 
 // sourcesAtSNATPorts returns the CIDRs that a rule allows to reach all TCP ports that SNAT may choose.

@@ -54,7 +54,8 @@ func (h *Host) WaitUntilLost(ctx context.Context, addr netip.Addr, patience time
 		if err != nil || (index != 0 && !replaced) {
 			return reconcile.Condition{}, err
 		}
-		return reconcile.Condition{What: fmt.Sprintf("this host has been without %s for %v", addr, patience), MinDuration: patience}, nil
+		what := fmt.Sprintf("this host has been without %s for %v", addr, patience)
+		return reconcile.Condition{What: what, MinDuration: patience}, nil
 	})
 	if lost == "" {
 		return nil

@@ -33,12 +33,14 @@ func (h *Host) routesLostWith(a address) ([]netlink.Route, error) {
 		return nil, nil
 	}
 	routes, err := listwatch.RetryDump(func() ([]netlink.Route, error) {
-		return h.links.RouteListFiltered(netlink.FAMILY_V4, &netlink.Route{LinkIndex: a.index}, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_OIF)
+		onInterface := &netlink.Route{LinkIndex: a.index}
+		return h.links.RouteListFiltered(netlink.FAMILY_V4, onInterface, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_OIF)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the routes of interface %d: %w", a.index, err)
 	}
-	return slices.DeleteFunc(routes, func(r netlink.Route) bool { return r.Protocol == unix.RTPROT_KERNEL || r.Src.Equal(a.addr.AsSlice()) }), nil
+	goesWithAddr := func(r netlink.Route) bool { return r.Protocol == unix.RTPROT_KERNEL || r.Src.Equal(a.addr.AsSlice()) }
+	return slices.DeleteFunc(routes, goesWithAddr), nil
 }
 
 // restoreRoutes adds routes again that were removed with an address. On-link routes come first, because the others

@@ -72,11 +72,13 @@ func pingFrom(source netip.Addr, router uplink.Hop, payload []byte) error {
 		}
 		defer unix.Close(socket)
 		setHighPriority(socket)
-		return errors.Join(unix.SetsockoptInt(socket, level, transparent, 1), unix.Sendmsg(socket, request, from, to, unix.MSG_DONTWAIT))
+		optionErr := unix.SetsockoptInt(socket, level, transparent, 1)
+		return errors.Join(optionErr, unix.Sendmsg(socket, request, from, to, unix.MSG_DONTWAIT))
 	}
 	if source.Is6() {
 		from := unix.PktInfo6(&unix.Inet6Pktinfo{Addr: source.As16(), Ifindex: uint32(router.Index)})
-		return send(unix.IPPROTO_ICMPV6, unix.IPPROTO_IPV6, unix.IPV6_TRANSPARENT, from, &unix.SockaddrInet6{Addr: router.Router.As16(), ZoneId: uint32(router.Index)})
+		to := &unix.SockaddrInet6{Addr: router.Router.As16(), ZoneId: uint32(router.Index)}
+		return send(unix.IPPROTO_ICMPV6, unix.IPPROTO_IPV6, unix.IPV6_TRANSPARENT, from, to)
 	}
 	from := unix.PktInfo4(&unix.Inet4Pktinfo{Spec_dst: source.As4(), Ifindex: int32(router.Index)})
 	return send(unix.IPPROTO_ICMP, unix.IPPROTO_IP, unix.IP_TRANSPARENT, from, &unix.SockaddrInet4{Addr: router.Router.As4()})

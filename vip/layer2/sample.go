@@ -64,7 +64,8 @@ func tcpTo(prefixes []netip.Prefix) (filter []bpf.Instruction) {
 		}
 		addr := prefix.Masked().Addr().AsSlice()
 		for i := 0; 8*i < prefix.Bits(); i += 4 {
-			words = append(words, word{uint32(destination + i), math.MaxUint32 << max(0, 8*i+32-prefix.Bits()), binary.BigEndian.Uint32(addr[i:])})
+			mask := uint32(math.MaxUint32) << max(0, 8*i+32-prefix.Bits())
+			words = append(words, word{uint32(destination + i), mask, binary.BigEndian.Uint32(addr[i:])})
 		}
 		for i, w := range words {
 			toNextPrefix := uint8(3*(len(words)-1-i) + 1) // skip three instructions for each later word, and the accept

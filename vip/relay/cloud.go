@@ -52,7 +52,8 @@ func nodesOf(ip wire.Family) wire.Set {
 func (l Layout) addNodes(tx *wire.Transaction) {
 	elements := map[wire.Family][]wire.Element{}
 	for _, a := range slices.SortedFunc(maps.Keys(l.Nodes), netip.Addr.Compare) {
-		elements[wire.IP(inet.FamilyOf(a))] = append(elements[wire.IP(inet.FamilyOf(a))], wire.Element{Key: wire.Addr(a), Data: wire.MAC(l.Nodes[a])})
+		family := wire.IP(inet.FamilyOf(a))
+		elements[family] = append(elements[family], wire.Element{Key: wire.Addr(a), Data: wire.MAC(l.Nodes[a])})
 	}
 	for _, ip := range []wire.Family{wire.IPv4, wire.IPv6} {
 		tx.AddSet(routedRelayTable, nodesOf(ip))
@@ -126,7 +127,8 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 	// A relayed packet leaves for the segment: replace its tag by the source MAC that says the same.
 	r.add(segmentOut, isTagged, untag, wire.SrcMAC.SetTo(wire.Value(string([]byte{relayedMAC})+wire.MAC(l.MAC[1:]))), wire.Return)
 	// A copy of an outgoing packet still has the uplink's Ethernet header. Address it to all gateways.
-	r.add(segmentOut, wire.SrcMAC.IsNot(wire.MAC(l.MAC)), wire.SrcMAC.SetTo(ownMAC), wire.DstMAC.SetTo(wire.Value(wire.MAC(l.AllGateways))))
+	toAllGateways := wire.DstMAC.SetTo(wire.Value(wire.MAC(l.AllGateways)))
+	r.add(segmentOut, wire.SrcMAC.IsNot(wire.MAC(l.MAC)), wire.SrcMAC.SetTo(ownMAC), toAllGateways)
 
 	for i, iface := range l.Underlays { // the host's interfaces to the cloud's network
 		out := r.chain("out"+strconv.Itoa(i), egress.On(iface))
@@ -168,7 +170,8 @@ func (l Layout) relayOutbound(r rules, segmentIn string) {
 			}
 			// Copy to the other gateways, if there are any, until the VIP is "settled": the cloud delivers it to this holder.
 			if len(copied) > 0 && !l.NoOtherGateway {
-				r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(copied...), setOf("settled", ip).Lacks(ip.Src()), wire.SendCopy(l.SegmentIndex))
+				isUnsettled := setOf("settled", ip).Lacks(ip.Src())
+				r.add(out, wire.EtherTypeIs(ip), ip.Src().OneOf(copied...), isUnsettled, wire.SendCopy(l.SegmentIndex))
 			}
 		}
 	}
@@ -192,7 +195,8 @@ func (l Layout) forwardWithHeader(ip wire.Family) wire.Statement {
 // No ip rule can do that: an error gets the anchor as its source only after it was routed.
 func (v Routed) redirectICMP(r rules, chain string) {
 	if v.Exit != nil {
-		r.add(chain, wire.EtherTypeIs(v.ip()), v.ip().Src().Is(wire.Addr(v.Anchor)), wire.Protocol.Is(wire.Byte(unix.IPPROTO_ICMP)), wire.Untagged,
+		fromAnchor := v.ip().Src().Is(wire.Addr(v.Anchor))
+		r.add(chain, wire.EtherTypeIs(v.ip()), fromAnchor, wire.Protocol.Is(wire.Byte(unix.IPPROTO_ICMP)), wire.Untagged,
 			wire.Forward(v.Exit.Router, v.Exit.Index))
 	}
 }

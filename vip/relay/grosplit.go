@@ -24,7 +24,8 @@ var (
 
 // toSplit sends a tunnel packet for addr on the detour, which ends at splitHook.
 func toSplit(addr netip.Addr, port uint16) wire.Statement {
-	return wire.All(toPort(unix.IPPROTO_UDP, port), wire.Priority.SetTo(wire.Value(wire.Native(grosplit.Priority))), wire.Forward(addr, grosplit.DeviceIndex))
+	setPriority := wire.Priority.SetTo(wire.Value(wire.Native(grosplit.Priority)))
+	return wire.All(toPort(unix.IPPROTO_UDP, port), setPriority, wire.Forward(addr, grosplit.DeviceIndex))
 }
 
 // addSplitChains adds the chain splitChain, which sees only the packets that return from the detour.

@@ -71,7 +71,8 @@ func (s *RoutedRelay) Pending() []netfilter.Pending {
 	for _, family := range []string{"ipv4", "ipv6"} {
 		name := "net/" + family + "/neigh/" + s.applied.Device + "/unres_qlen_bytes"
 		if size, err := sysctl.Int(name); err == nil && size != handoverQueueBytes {
-			found = append(found, netfilter.Pending{Object: "sysctl " + name, Text: fmt.Sprintf("is %d instead of %d", size, handoverQueueBytes)})
+			text := fmt.Sprintf("is %d instead of %d", size, handoverQueueBytes)
+			found = append(found, netfilter.Pending{Object: "sysctl " + name, Text: text})
 		}
 	}
 	return found
@@ -91,7 +92,8 @@ func (s *RoutedRelay) Apply(l Layout) error {
 	defer s.mu.Unlock()
 	l.usesHeldSet = s.held != nil
 	// Write the table if it may have been changed, if the periodic comparison is due, or if the layout is new.
-	if s.stale.Swap(false) || time.Since(s.compared) >= time.Duration(len(l.Nodes))*compareIntervalPerNode || !reflect.DeepEqual(l, s.applied) {
+	compareEvery := time.Duration(len(l.Nodes)) * compareIntervalPerNode
+	if s.stale.Swap(false) || time.Since(s.compared) >= compareEvery || !reflect.DeepEqual(l, s.applied) {
 		if err := s.syncTable(l); err != nil {
 			s.stale.Store(true)
 			return err

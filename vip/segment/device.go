@@ -118,10 +118,12 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 		wrong(fmt.Sprintf("has the MTU %d instead of %d", at.MTU, mtu), func() error { return s.links.LinkSetMTU(link, mtu) })
 	}
 	if mac := MACOf(s.cfg.Local); !bytes.Equal(at.HardwareAddr, mac) {
-		wrong(fmt.Sprintf("has the MAC %s instead of %s", at.HardwareAddr, mac), func() error { return s.links.LinkSetHardwareAddr(link, mac) })
+		setMAC := func() error { return s.links.LinkSetHardwareAddr(link, mac) }
+		wrong(fmt.Sprintf("has the MAC %s instead of %s", at.HardwareAddr, mac), setMAC)
 	}
 	if mode, err := sysctl.Int("net/ipv6/conf/" + at.Name + "/addr_gen_mode"); err == nil && mode != nl.IN6_ADDR_GEN_MODE_NONE {
-		wrong("generates link-local IPv6 addresses", func() error { return s.links.LinkSetIP6AddrGenMode(link, nl.IN6_ADDR_GEN_MODE_NONE) })
+		stopGenerating := func() error { return s.links.LinkSetIP6AddrGenMode(link, nl.IN6_ADDR_GEN_MODE_NONE) }
+		wrong("generates link-local IPv6 addresses", stopGenerating)
 	}
 	// rp_filter must be loose (2), because the packets that another gateway passes on have sources that are routed by another
 	// interface. accept_local is needed because this node's own tunnel packets come back to it if it has become the holder
@@ -129,7 +131,8 @@ func (s *Segment) faults(link netlink.Link) (found []fault) {
 	filter, _ := sysctl.OfDevice(at.Name, "rp_filter")
 	local, _ := sysctl.OfDevice(at.Name, "accept_local")
 	if filter != 2 || local != 1 {
-		wrong("lacks rp_filter=2 or accept_local=1", func() error { return sysctl.Set(at.Index, sysctl.LooseRPFilter, sysctl.AcceptLocal) })
+		setSysctls := func() error { return sysctl.Set(at.Index, sysctl.LooseRPFilter, sysctl.AcceptLocal) }
+		wrong("lacks rp_filter=2 or accept_local=1", setSysctls)
 	}
 	if forwards, _ := sysctl.OfDevice(at.Name, "forwarding"); forwards == 0 {
 		if hostForwards, _ := sysctl.OfDevice("all", "forwarding"); hostForwards != 0 {

@@ -32,5 +32,6 @@ func NodesOf(snap cluster.Snapshot, name string, local netip.Addr) (nodes, sourc
 		}
 	}
 	slices.SortFunc(nodes, netip.Addr.Compare)
-	return slices.Compact(nodes), []netip.Addr{snap.TunnelAddr(name, local, inet.IPv4), snap.TunnelAddr(name, local, inet.IPv6)}, endpointOf
+	ownEndpoints := []netip.Addr{snap.TunnelAddr(name, local, inet.IPv4), snap.TunnelAddr(name, local, inet.IPv6)}
+	return slices.Compact(nodes), ownEndpoints, endpointOf
 }

@@ -41,7 +41,8 @@ type Host struct {
 
 // inSubnet reports whether one of the interface's subnets contains the whole range.
 func (h Host) inSubnet(iface string, dst netip.Prefix) bool {
-	return slices.ContainsFunc(h.Subnets[iface], func(p netip.Prefix) bool { return p.Bits() <= dst.Bits() && p.Contains(dst.Addr()) })
+	containsDst := func(p netip.Prefix) bool { return p.Bits() <= dst.Bits() && p.Contains(dst.Addr()) }
+	return slices.ContainsFunc(h.Subnets[iface], containsDst)
 }
 
 // Stray is a destination whose packets do not leave by the VIP's interface, because no kernel route to it can use that interface.
@@ -182,7 +183,8 @@ func callerRoutes(plan cluster.Plan, routes []cluster.PlannedRoute) (replyRoutes
 
 // containsClusterAddr reports whether the CIDR contains a pod (plan.Members, sorted) or a node (plan.Peers).
 func containsClusterAddr(plan cluster.Plan, from netip.Prefix) bool {
-	i, _ := slices.BinarySearchFunc(plan.Members, from.Masked().Addr(), func(m cluster.Member, a netip.Addr) int { return m.Addr.Compare(a) })
+	byAddr := func(m cluster.Member, a netip.Addr) int { return m.Addr.Compare(a) }
+	i, _ := slices.BinarySearchFunc(plan.Members, from.Masked().Addr(), byAddr)
 	return i < len(plan.Members) && from.Contains(plan.Members[i].Addr) || slices.ContainsFunc(plan.Peers, from.Contains)
 }
 
@@ -203,5 +205,6 @@ func Lost(earlier, now []Route) []Route {
 	for _, kernelRoute := range now {
 		has[kernelRoute.Dst] = true
 	}
-	return slices.DeleteFunc(slices.Clone(earlier), func(kernelRoute Route) bool { return kernelRoute.Interface == "" || has[kernelRoute.Dst] })
+	isNotLost := func(kernelRoute Route) bool { return kernelRoute.Interface == "" || has[kernelRoute.Dst] }
+	return slices.DeleteFunc(slices.Clone(earlier), isNotLost)
 }

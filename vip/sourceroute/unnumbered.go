@@ -47,5 +47,6 @@ func ThroughUnnumbered(plan cluster.Plan, h Host, unnumbered []string, podRanges
 		}
 	}
 	// t.outIfaces has the interface of each destination. Keep only the VIPs on the default route's interface.
-	return t.routes, slices.DeleteFunc(vips, func(vip netip.Addr) bool { return h.Interfaces[vip] != t.outIfaces[defaultPrefix(vip)] })
+	leavesElsewhere := func(vip netip.Addr) bool { return h.Interfaces[vip] != t.outIfaces[defaultPrefix(vip)] }
+	return t.routes, slices.DeleteFunc(vips, leavesElsewhere)
 }

@@ -84,7 +84,8 @@ func NeedVIPTables(plan cluster.Plan, h Host, shared []Route) bool {
 	// than that of gateway=. A partner in a subnet of that interface needs no router.
 	for partner, e := range h.configuredExits(plan) {
 		otherRouter := func(router netip.Addr) bool { return router != e.router }
-		if h.OutInterface(partner) == e.iface && !h.inSubnet(e.iface, netip.PrefixFrom(partner, partner.BitLen())) && slices.ContainsFunc(h.NextHops(partner), otherRouter) {
+		isOnLink := func() bool { return h.inSubnet(e.iface, netip.PrefixFrom(partner, partner.BitLen())) }
+		if h.OutInterface(partner) == e.iface && !isOnLink() && slices.ContainsFunc(h.NextHops(partner), otherRouter) {
 			return true
 		}
 	}
@@ -213,7 +214,8 @@ func PlanVIPTable(vip netip.Addr, plan cluster.Plan, h Host) ([]Route, []Stray) 
 func withoutNeedlessThrows(routes []Route) []Route {
 	wide := slices.DeleteFunc(slices.Clone(routes), func(w Route) bool { return w.Interface == "" || w.Dst.IsSingleIP() })
 	return slices.DeleteFunc(routes, func(w Route) bool {
-		return w.Interface == "" && !slices.ContainsFunc(wide, func(wider Route) bool { return wider.Dst.Bits() < w.Dst.Bits() && wider.Dst.Overlaps(w.Dst) })
+		isWider := func(wider Route) bool { return wider.Dst.Bits() < w.Dst.Bits() && wider.Dst.Overlaps(w.Dst) }
+		return w.Interface == "" && !slices.ContainsFunc(wide, isWider)
 	})
 }
 

@@ -38,7 +38,8 @@ func (c *inspection) safeToOffer(matches []match) func(netip.Addr) bool {
 			}
 		}
 		// Every matching route must cover the address, by its hostname or by one of its CIDRs.
-		return !slices.ContainsFunc(matches, func(m match) bool { return !slices.Contains(namesWithAddr, m.name) && !m.coveredByCIDR(addr) })
+		lacksAddr := func(m match) bool { return !slices.Contains(namesWithAddr, m.name) && !m.coveredByCIDR(addr) }
+		return !slices.ContainsFunc(matches, lacksAddr)
 	}
 }
 
@@ -53,7 +54,8 @@ func (c *inspection) hasVIPForFamily(matches []match, addr netip.Addr) bool {
 func (c *inspection) rewriteAddresses(set *addressSet) {
 	safeToOffer, first := c.safeToOffer(set.matches), set.matches[0]
 	record := c.names.Steered(first.route.VIP(), first.name)
-	safeAddrs := slices.DeleteFunc(record.Current(dnscache.BothFamilies), func(a netip.Addr) bool { return !safeToOffer(a) || !c.hasVIPForFamily(set.matches, a) })
+	isUnusable := func(a netip.Addr) bool { return !safeToOffer(a) || !c.hasVIPForFamily(set.matches, a) }
+	safeAddrs := slices.DeleteFunc(record.Current(dnscache.BothFamilies), isUnusable)
 	// A replacement must have the set's family, and must not be in the response already.
 	replacements := slices.DeleteFunc(slices.Clone(safeAddrs), func(a netip.Addr) bool {
 		return a.Is6() != (set.kind == dns.TypeAAAA) || slices.Contains(set.addrs, a)

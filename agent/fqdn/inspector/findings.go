@@ -73,7 +73,8 @@ func (f *Findings) record(m match, from source, o outcome) {
 	// If the same server has disagreed about this name before, keep the earlier start time. The exception is a name for which the
 	// holder has found new addresses since then. Its addresses change from one answer to the next, as on a CDN, so the two
 	// servers do not really disagree.
-	if seenBefore && (o.record == nil || !slices.ContainsFunc(o.record.Addresses, func(a dnscache.Address) bool { return a.Since.After(before.first) })) {
+	isNewer := func(a dnscache.Address) bool { return a.Since.After(before.first) }
+	if seenBefore && (o.record == nil || !slices.ContainsFunc(o.record.Addresses, isNewer)) {
 		next.first = before.first
 	}
 	if f.unconfirmed == nil {
@@ -138,8 +139,9 @@ func (f *Findings) pruneAndCopy(all *map[hostKey]finding, routes []cluster.Plann
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	maps.DeleteFunc(*all, func(key hostKey, found finding) bool {
+		hasHost := func(r cluster.PlannedRoute) bool { return r.Name == key.route && slices.Contains(r.Hosts, key.host) }
 		return time.Since(found.last) > reportedFor ||
-			!slices.ContainsFunc(routes, func(r cluster.PlannedRoute) bool { return r.Name == key.route && slices.Contains(r.Hosts, key.host) })
+			!slices.ContainsFunc(routes, hasHost)
 	})
 	return maps.Clone(*all)
 }

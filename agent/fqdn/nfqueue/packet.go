@@ -96,7 +96,8 @@ func (p packet) withPayload(payload []byte) []byte {
 		be.PutUint16(segment[4:], uint16(len(segment)))
 	}
 	clear(checksumField)
-	pseudoHeader := be.AppendUint16(slices.Concat(p.src.Addr().AsSlice(), p.dst.Addr().AsSlice(), []byte{0, p.protocol}), uint16(len(segment)))
+	addrs := slices.Concat(p.src.Addr().AsSlice(), p.dst.Addr().AsSlice(), []byte{0, p.protocol})
+	pseudoHeader := be.AppendUint16(addrs, uint16(len(segment)))
 	sum := checksum.Of(append(pseudoHeader, segment...))
 	if sum == 0 && p.protocol == unix.IPPROTO_UDP { // zero means that there is no checksum (RFC 768)
 		sum = 0xffff

@@ -85,7 +85,8 @@ func (all *streams) streamOf(p packet) *stream {
 	}
 	s := podStreams[key]
 	if s == nil && len(podStreams) >= mostStreamsOfPod {
-		delete(podStreams, slices.MinFunc(slices.Collect(maps.Keys(podStreams)), func(a, b streamKey) int { return podStreams[a].lastUsed.Compare(podStreams[b].lastUsed) }))
+		byLastUse := func(a, b streamKey) int { return podStreams[a].lastUsed.Compare(podStreams[b].lastUsed) }
+		delete(podStreams, slices.MinFunc(slices.Collect(maps.Keys(podStreams)), byLastUse))
 	}
 	if s == nil || p.syn() && p.seq() != s.synSeq {
 		alreadyDone := make(chan struct{})

@@ -45,7 +45,8 @@ type routeHistory struct {
 // mayHaveAllowed reports whether any version of the route has the connection's VIP and destination.
 func (h *routeHistory) mayHaveAllowed(e *conntrack.Entry, vip netip.Addr) bool {
 	return slices.ContainsFunc(h.versions, func(v routeVersion) bool {
-		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, func(to cluster.Destination) bool { return matches(to, e) })
+		matchesEntry := func(to cluster.Destination) bool { return matches(to, e) }
+		return slices.Contains(v.vips, vip) && slices.ContainsFunc(v.destinations, matchesEntry)
 	})
 }
 

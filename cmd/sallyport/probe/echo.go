@@ -47,7 +47,8 @@ func queryEchoService(ctx context.Context, url string, p *trace.Probe) error {
 	}
 	// Pages also repeat the Host header, and list the server's own addresses. So drop the server's address and all that are not
 	// global unicast, but always keep this host's own.
-	sources := slices.DeleteFunc(addressesIn(string(body)), func(a netip.Addr) bool { return a != localAddr && (a == p.Address.Addr() || !a.IsGlobalUnicast()) })
+	cannotBeSource := func(a netip.Addr) bool { return a != localAddr && (a == p.Address.Addr() || !a.IsGlobalUnicast()) }
+	sources := slices.DeleteFunc(addressesIn(string(body)), cannotBeSource)
 	if len(sources) == 1 {
 		p.SeenSource = sources[0]
 	} else {

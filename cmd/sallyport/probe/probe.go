@@ -52,7 +52,8 @@ func (c Config) run(ctx context.Context, p *trace.Probe) error {
 	if network == "sctp" {
 		return fmt.Errorf("probe port %d/sctp: give a TCP or UDP port", c.To.Port)
 	}
-	conn, err := new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(cmp.Or(c.Host, c.To.Dst.String()), strconv.Itoa(int(c.To.Port))))
+	address := net.JoinHostPort(cmp.Or(c.Host, c.To.Dst.String()), strconv.Itoa(int(c.To.Port)))
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err != nil {
 		if failed, is := errors.AsType[*net.OpError](err); is {
 			p.Address = addrPort(failed.Addr)

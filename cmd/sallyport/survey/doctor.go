@@ -104,7 +104,8 @@ func examine(ctx context.Context, c Config, targets []*doctorTarget, problems ..
 // gateway runs outside the cluster.
 func (p *doctorTarget) isAgentOfOutsideHost(all []*doctorTarget) bool {
 	gateway := endpoint{p.at.host, defaultAddrs[1]} // defaultAddrs has the agent's address, and then the gateway's
-	return p.at.addr == defaultAddrs[0] && slices.ContainsFunc(all, func(t *doctorTarget) bool { return t.at == gateway && t.host.Outside })
+	isOutsideGateway := func(t *doctorTarget) bool { return t.at == gateway && t.host.Outside }
+	return p.at.addr == defaultAddrs[0] && slices.ContainsFunc(all, isOutsideGateway)
 }
 
 func (p *doctorTarget) ask(ctx context.Context, timeout time.Duration) {

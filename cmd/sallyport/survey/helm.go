@@ -61,7 +61,8 @@ func (r release) lastWorkingRevision(stoppedSince int) (working int) {
 	}
 	for _, secret := range r.Revisions {
 		number, _ := strconv.Atoi(secret.Labels["version"])
-		if secret.Labels["name"] == last.releaseName && number < last.number && slices.Contains([]string{"deployed", "superseded"}, secret.Labels["status"]) {
+		wasDeployed := slices.Contains([]string{"deployed", "superseded"}, secret.Labels["status"])
+		if secret.Labels["name"] == last.releaseName && number < last.number && wasDeployed {
 			working = max(working, number)
 		}
 	}

@@ -48,7 +48,8 @@ func (c Config) pods(ctx context.Context, cluster Installation) ([]corev1.Pod, e
 	}
 	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { return !ownedByChartWorkload(&p) })
 	if !slices.ContainsFunc(pods, mayRun) {
-		return nil, fmt.Errorf("no gateway or agent runs %s (labels %s)\n%s", where, c.Selector, c.adviceWithoutPods(ctx, cluster, namespace))
+		advice := c.adviceWithoutPods(ctx, cluster, namespace)
+		return nil, fmt.Errorf("no gateway or agent runs %s (labels %s)\n%s", where, c.Selector, advice)
 	}
 	var namespaces []string
 	for _, p := range pods {

@@ -149,7 +149,8 @@ func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace
 		return facts
 	}
 	if facts.Agent == nil {
-		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Why: "none of " + strings.Join(addrs, ", ") + " is an agent that answers"})
+		why := "none of " + strings.Join(addrs, ", ") + " is an agent that answers"
+		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Why: why})
 	} else if podNode := facts.Agent.View.Node; facts.Agent.View.Found && podNode != facts.Agent.Node {
 		// The pod is on another node than the agent that has answered.
 		facts.Agent = nil

@@ -40,7 +40,8 @@ func (u *Uninstall) startCleanupPods(ctx context.Context, set *appsv1.DaemonSet)
 		return true, nil
 	}
 	patch := fmt.Appendf(nil, `{"spec":{"template":{"spec":{"nodeSelector":{%q:null}}}}}`, gateLabel)
-	err = u.apps.Patch(types.MergePatchType).Namespace(u.cfg.Namespace).Resource("daemonsets").Name(u.cfg.Cleanup).Body(patch).Do(ctx).Error()
+	request := u.apps.Patch(types.MergePatchType).Namespace(u.cfg.Namespace).Resource("daemonsets").Name(u.cfg.Cleanup)
+	err = request.Body(patch).Do(ctx).Error()
 	if err != nil {
 		return false, fmt.Errorf("start DaemonSet %s: %w", u.cfg.Cleanup, err)
 	}

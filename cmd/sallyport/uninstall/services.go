@@ -22,15 +22,19 @@ func (u *Uninstall) clearServiceStatus(ctx context.Context) error {
 	}
 	for i := range services.Items {
 		s := &services.Items[i]
-		if class := s.Spec.LoadBalancerClass; class == nil || *class != v1alpha1.LoadBalancerClass || len(s.Status.LoadBalancer.Ingress) == 0 {
+		class := s.Spec.LoadBalancerClass
+		isOurs := class != nil && *class == v1alpha1.LoadBalancerClass
+		if !isOurs || len(s.Status.LoadBalancer.Ingress) == 0 {
 			continue
 		}
 		// With the UID, the patch fails if another Service has taken the name since the list was read.
-		patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": s.UID}, "status": map[string]any{"loadBalancer": map[string]any{"ingress": nil}}})
+		noIngress := map[string]any{"loadBalancer": map[string]any{"ingress": nil}}
+		patch, err := json.Marshal(map[string]any{"metadata": map[string]any{"uid": s.UID}, "status": noIngress})
 		if err != nil {
 			return err
 		}
-		err = u.core.Patch(types.MergePatchType).Namespace(s.Namespace).Resource("services").Name(s.Name).SubResource("status").Body(patch).Do(ctx).Error()
+		request := u.core.Patch(types.MergePatchType).Namespace(s.Namespace).Resource("services").Name(s.Name)
+		err = request.SubResource("status").Body(patch).Do(ctx).Error()
 		switch {
 		case apierrors.IsNotFound(err) || apierrors.IsConflict(err):
 			continue

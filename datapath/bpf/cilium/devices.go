@@ -72,9 +72,10 @@ func readDevices(tunnelDevice string, p *catchPrograms, withDNS bool) (devices, 
 			d.hasTunnel = true
 			put(in, "sally_tunnelled", p.SallyTunnelled)
 			put(out, "sally_steered", p.SallySteered)
-		// These devices get no program: loopback, the inlets, cilium_net and the members of a bond. The inlets are Sallyport's
-		// own veth devices, to which the programs redirect packets.
-		case attrs.Flags&net.FlagLoopback != 0, name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net", kinds[attrs.MasterIndex] == "bond":
+			// These devices get no program: loopback, the inlets, cilium_net and the members of a bond. The inlets are Sallyport's
+			// own veth devices, to which the programs redirect packets.
+		case attrs.Flags&net.FlagLoopback != 0, kinds[attrs.MasterIndex] == "bond",
+			name == steer.Inlet, name == steer.ResponseInlet, name == "cilium_net":
 		case strings.HasPrefix(name, tunnel.VIPDevicePrefix): // Sallyport's device for VIP addresses, which carries no packets
 		case name == tunnel.CiliumHost:
 			dns(out, p.SallyDnsBack)

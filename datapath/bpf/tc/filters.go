@@ -136,7 +136,8 @@ func (h Filters) add(s Site, handle uint32, p Program) error {
 
 func (h Filters) addPlaceholder(s Site) error {
 	const next = -1 // TC_ACT_UNSPEC
-	nothing, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, next), asm.Return()}})
+	passOn := asm.Instructions{asm.Mov.Imm(asm.R0, next), asm.Return()}
+	nothing, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.SchedCLS, Instructions: passOn})
 	if err != nil {
 		return err
 	}
@@ -155,7 +156,8 @@ func (h Filters) Prune(want Plan) error {
 			there, _ := h.at(s) // a device that is gone has none
 			for _, f := range there {
 				// Keep other software's filters and the wanted ones. Keep the placeholder if want[s] has any program.
-				if !strings.HasPrefix(f.Name, h.Prefix) || slices.ContainsFunc(want[s], func(p Program) bool { return p.Name == f.Name || f.Name == h.placeholder() }) {
+				isWanted := func(p Program) bool { return p.Name == f.Name || f.Name == h.placeholder() }
+				if !strings.HasPrefix(f.Name, h.Prefix) || slices.ContainsFunc(want[s], isWanted) {
 					continue
 				}
 				if err := netlink.FilterDel(f); err != nil && !errors.Is(err, unix.ENODEV) {

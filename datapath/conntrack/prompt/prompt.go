@@ -117,7 +117,8 @@ func addressOf(neighbours []netlink.Neigh, link int, pod netip.Addr) *unix.Socka
 	}
 	for _, n := range neighbours {
 		if n.LinkIndex == link && n.IP.Equal(pod.AsSlice()) && len(n.HardwareAddr) > 0 {
-			to := &unix.SockaddrLinklayer{Ifindex: n.LinkIndex, Protocol: binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, etherType))}
+			inNetworkOrder := binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, etherType))
+			to := &unix.SockaddrLinklayer{Ifindex: n.LinkIndex, Protocol: inNetworkOrder}
 			to.Halen = uint8(copy(to.Addr[:], n.HardwareAddr))
 			return to
 		}

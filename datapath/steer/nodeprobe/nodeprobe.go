@@ -97,7 +97,9 @@ func numberedProbe(ctx context.Context, cfg tunnel.Config, outerSource, from, no
 		return false, fmt.Errorf("open a socket for pings: %w", err)
 	}
 	defer pings.Close()
-	tunnelSocket, err := net.DialUDP(udp, net.UDPAddrFromAddrPort(netip.AddrPortFrom(outerSource, 0)), net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port)))
+	localEnd := net.UDPAddrFromAddrPort(netip.AddrPortFrom(outerSource, 0))
+	remoteEnd := net.UDPAddrFromAddrPort(netip.AddrPortFrom(node, cfg.Port))
+	tunnelSocket, err := net.DialUDP(udp, localEnd, remoteEnd)
 	if err != nil {
 		return false, fmt.Errorf("open a socket to %s: %w", node, err)
 	}

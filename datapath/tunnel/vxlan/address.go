@@ -46,7 +46,8 @@ func recordLocalAddr(addrs []address, dev link, local netip.Addr) []request {
 	}) {
 		return nil
 	}
-	return []request{setLink(dev.index, "set the alias of "+dev.name, attr(unix.IFLA_IFALIAS, []byte(localAddrAliasPrefix+local.String())))}
+	alias := attr(unix.IFLA_IFALIAS, []byte(localAddrAliasPrefix+local.String()))
+	return []request{setLink(dev.index, "set the alias of "+dev.name, alias)}
 }
 
 // recordedLocalAddr returns the IPv4 tunnel address from the device's alias, or the zero Addr.

@@ -25,7 +25,8 @@ type routeOnlyPlan struct {
 func (a *Applier) ApplyRoutes(ctx context.Context, plan tunnel.Plan) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.routeOnly = slices.DeleteFunc(a.routeOnly, func(p *routeOnlyPlan) bool { return p.Family == plan.Family && p.FirstTable == plan.FirstTable })
+	isReplaced := func(p *routeOnlyPlan) bool { return p.Family == plan.Family && p.FirstTable == plan.FirstTable }
+	a.routeOnly = slices.DeleteFunc(a.routeOnly, isReplaced)
 	plan, errUnusable := usablePart(plan)
 	p := &routeOnlyPlan{Plan: plan}
 	if len(plan.Routes)+len(plan.Rules) > 0 {
@@ -77,7 +78,8 @@ func (a *Applier) resolveDevices(plan tunnel.Plan) (tunnel.Plan, localEnd, error
 		}
 		ourEnd.devices[name] = l.index
 	}
-	plan.Routes = slices.DeleteFunc(slices.Clone(plan.Routes), func(r tunnel.Route) bool { return r.Device != "" && ourEnd.devices[r.Device] == 0 })
+	lacksDevice := func(r tunnel.Route) bool { return r.Device != "" && ourEnd.devices[r.Device] == 0 }
+	plan.Routes = slices.DeleteFunc(slices.Clone(plan.Routes), lacksDevice)
 	return plan, ourEnd, nil
 }
 

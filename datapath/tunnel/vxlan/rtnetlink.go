@@ -84,7 +84,9 @@ func (c *conn) change(ctx context.Context, reqs []request) error {
 				}
 				r := part[h.Seq-first]
 				answeredLast = answeredLast || h.Seq == seq
-				if err := netlink.ParseError(h, body); err != nil && !slices.ContainsFunc(r.harmless, func(e unix.Errno) bool { return errors.Is(err, e) }) {
+				err := netlink.ParseError(h, body)
+				isHarmless := slices.ContainsFunc(r.harmless, func(e unix.Errno) bool { return errors.Is(err, e) })
+				if err != nil && !isHarmless {
 					errs = append(errs, fmt.Errorf("%s: %w", r.what(), err))
 				}
 				return nil

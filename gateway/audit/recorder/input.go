@@ -65,9 +65,12 @@ func (a *Recorder) observation(ev *conntrack.Event) (audit.Observation, bool) {
 	// the source port, and its type and code for the destination port.
 	switch fromPod.Protocol {
 	case unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6:
-		obs.Key, obs.Port = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.ICMPID, uint16(fromPod.ICMPType)<<8|uint16(fromPod.ICMPCode), fromPod.Protocol), fromPartner.ICMPID
+		typeAndCode := uint16(fromPod.ICMPType)<<8 | uint16(fromPod.ICMPCode)
+		obs.Key = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.ICMPID, typeAndCode, fromPod.Protocol)
+		obs.Port = fromPartner.ICMPID
 	default:
-		obs.Key, obs.Port = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.SrcPort, fromPod.DstPort, fromPod.Protocol), fromPartner.DstPort
+		obs.Key = audit.KeyOf(fromPod.Src, fromPod.Dst, fromPod.SrcPort, fromPod.DstPort, fromPod.Protocol)
+		obs.Port = fromPartner.DstPort
 	}
 	switch {
 	case ev.Kind == conntrack.New:

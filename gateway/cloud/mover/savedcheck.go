@@ -29,7 +29,8 @@ func newSavedCheck(cfg Config, v vip.VIP) savedCheck {
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %s %s", cfg.Command, cfg.Node, v.Source(), v.Outside()))
 	// The file's name must keep matching the pattern that savedview.Clear deletes.
-	return savedCheck{file: filepath.Join(cfg.StateDir, "gateway-mover-"+v.Addr.String()+".json"), text: fmt.Appendf(nil, `{"checked":"%x"}`, sum)}
+	file := filepath.Join(cfg.StateDir, "gateway-mover-"+v.Addr.String()+".json")
+	return savedCheck{file: file, text: fmt.Appendf(nil, `{"checked":"%x"}`, sum)}
 }
 
 func (m savedCheck) passed() bool {

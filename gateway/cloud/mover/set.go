@@ -48,7 +48,8 @@ func NewSet(cfg Config, vips []vip.VIP, log *slog.Logger) Set {
 	if cfg.Timing == election.ForTests {
 		times = vip.LabCloudTimes
 	}
-	vips = slices.DeleteFunc(slices.Clone(vips), func(v vip.VIP) bool { return !v.Cloud || v.AnchorRanges != nil && !v.Anchor.IsValid() })
+	lacksAnchor := func(v vip.VIP) bool { return v.AnchorRanges != nil && !v.Anchor.IsValid() }
+	vips = slices.DeleteFunc(slices.Clone(vips), func(v vip.VIP) bool { return !v.Cloud || lacksAnchor(v) })
 	set, p := Set{}, newProgram(cfg.Command, cfg.Node, os.Environ())
 	if cfg.StateDir != "" {
 		p.stateDir = filepath.Join(cfg.StateDir, savedview.MoversDir)

@@ -56,7 +56,9 @@ func (r Resolver) Resolve(ctx context.Context, name string, family dnscache.Fami
 	answer := dnscache.Answer{Family: family, TTL: math.MaxUint32}
 	for _, one := range results {
 		if len(one.Addrs) > 0 { // one family is enough: some servers fail on anything but IPv4
-			answer.Addrs, answer.Targets, answer.TTL = append(answer.Addrs, one.Addrs...), append(answer.Targets, one.Targets...), min(answer.TTL, one.TTL)
+			answer.Addrs = append(answer.Addrs, one.Addrs...)
+			answer.Targets = append(answer.Targets, one.Targets...)
+			answer.TTL = min(answer.TTL, one.TTL)
 		}
 	}
 	if len(answer.Addrs) == 0 {

@@ -150,9 +150,11 @@ func (s *Store) checkHolderResponds(vip netip.Addr) error {
 //   - those of the claim's addresses and CNAME targets that the holder has confirmed.
 func caughtUp(n, holderEntry *dnscache.Name, claim dnscache.Claim) bool {
 	now := time.Now()
-	targets := slices.DeleteFunc(slices.Clone(claim.Targets), func(target string) bool { return !holderEntry.HasTargets([]string{target}) })
+	isUnconfirmed := func(target string) bool { return !holderEntry.HasTargets([]string{target}) }
+	targets := slices.DeleteFunc(slices.Clone(claim.Targets), isUnconfirmed)
 	// MayOffer is true for an address that the holder has, and that is not about to expire.
-	addrs := slices.DeleteFunc(slices.Concat(holderEntry.Current(dnscache.BothFamilies), claim.Addrs), func(a netip.Addr) bool { return !holderEntry.MayOffer(a, now) })
+	mustNotOffer := func(a netip.Addr) bool { return !holderEntry.MayOffer(a, now) }
+	addrs := slices.DeleteFunc(slices.Concat(holderEntry.Current(dnscache.BothFamilies), claim.Addrs), mustNotOffer)
 	// Confirms rejects an entry without addresses, so it is skipped if the holder has none.
 	return n.HasTargets(targets) && (len(holderEntry.Addresses) == 0 || n.Confirms(dnscache.Claim{Addrs: addrs}, now))
 }

@@ -205,7 +205,8 @@ func (s *Store) rebuildCaches(routes []cluster.Route) {
 	s.standIns = standIns
 	// Stop awaiting the hostnames that no route has any more.
 	maps.DeleteFunc(s.awaited, func(host string, _ bool) bool {
-		return !slices.ContainsFunc(slices.Collect(maps.Values(hosts)), func(ofVIP []string) bool { return slices.Contains(ofVIP, host) })
+		listsHost := func(ofVIP []string) bool { return slices.Contains(ofVIP, host) }
+		return !slices.ContainsFunc(slices.Collect(maps.Values(hosts)), listsHost)
 	})
 	if maps.EqualFunc(hosts, s.hosts, slices.Equal) {
 		return

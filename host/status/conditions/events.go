@@ -128,7 +128,8 @@ func PodEventsAfter(before []Event, view cluster.Snapshot, plan cluster.Plan, pr
 			awaitsStatus[plannedObject(p)] = true
 		}
 	}
-	events := slices.DeleteFunc(PodEvents(view.Pods, plan, problems), func(e Event) bool { return awaitsStatus[e.Object] && !e.Warning })
+	isPremature := func(e Event) bool { return awaitsStatus[e.Object] && !e.Warning }
+	events := slices.DeleteFunc(PodEvents(view.Pods, plan, problems), isPremature)
 	for _, e := range before {
 		if awaitsStatus[e.Object] {
 			events = append(events, e)

@@ -127,7 +127,8 @@ func (s ReplicaState) outage(r Route, vips []status.VIP, now time.Time) (cause s
 		}
 		return age < detectionTime*3/2 // another holder reports a firewall fault some time after detecting it
 	}
-	if before.Reason == TrafficDropped && before.ObservedGeneration == r.Generation && slices.ContainsFunc(vips, holderMayNotKnowYet) {
+	reportedDrops := before.Reason == TrafficDropped && before.ObservedGeneration == r.Generation
+	if reportedDrops && slices.ContainsFunc(vips, holderMayNotKnowYet) {
 		return before.Message, Unknown
 	}
 	return "", False

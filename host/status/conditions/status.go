@@ -96,7 +96,8 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	if s.hasVIPOnlyOnOthers(r) {
 		return false
 	}
-	if len(vips) > 1 && slices.ContainsFunc(vips[1:], func(v status.VIP) bool { return v.Holder == "" && now.Sub(v.Since) < NoHolderGrace }) {
+	isInGrace := func(v status.VIP) bool { return v.Holder == "" && now.Sub(v.Since) < NoHolderGrace }
+	if len(vips) > 1 && slices.ContainsFunc(vips[1:], isInGrace) {
 		return false
 	}
 	hasConfiguredVIP := len(vips) > 0

@@ -51,13 +51,15 @@ func (w *wantedTable) affinity(s netfilter.LoadBalancer) {
 		for _, a := range ringOf(p.By) {
 			arcs[uint32(a.first)] = chains[a.endpoint]
 		}
-		port.rules = append(port.rules, w.kernelRule("", "a client without session affinity yet", wire.GotoByRange(arcs, bucketCount, client.Hash(bucketCount, ringSeed))))
+		byHash := wire.GotoByRange(arcs, bucketCount, client.Hash(bucketCount, ringSeed))
+		port.rules = append(port.rules, w.kernelRule("", "a client without session affinity yet", byHash))
 		w.chains = append(w.chains, port)
 		ports[rawSocket(p.Addr, p.Protocol, p.Port)] = port.name
 	}
 	entry := wantedChain{name: affinityChain(s.Name)}
 	if len(ports) > 0 {
-		entry.rules = []kernelRule{w.kernelRule("choose a port with session affinity", "", wire.GotoBy(ports, w.family.Dst(), wire.Protocol, wire.DstPort))}
+		byPort := wire.GotoBy(ports, w.family.Dst(), wire.Protocol, wire.DstPort)
+		entry.rules = []kernelRule{w.kernelRule("choose a port with session affinity", "", byPort)}
 	}
 	w.chains = append(w.chains, entry)
 }

@@ -160,7 +160,8 @@ func (a *Applier) Remove(_ context.Context, table string, family inet.Family) er
 
 // Cleanup deletes all of Sallyport's tables, whatever version made them, except those that are named.
 func (a *Applier) Cleanup(_ context.Context, except ...string) error {
-	return a.remove(func(name string) bool { return strings.HasPrefix(name, "sally_") && !slices.Contains(except, name) }, ipv4, ipv6, wire.ARP, wire.Bridge, wire.Netdev)
+	isUnwanted := func(name string) bool { return strings.HasPrefix(name, "sally_") && !slices.Contains(except, name) }
+	return a.remove(isUnwanted, ipv4, ipv6, wire.ARP, wire.Bridge, wire.Netdev)
 }
 
 func (a *Applier) remove(which func(string) bool, families ...family) error {

@@ -135,7 +135,8 @@ func (e elements) onWire() []wire.Element {
 // matchesKernel reports whether the kernel's chain has exactly these rules. It compares their comments, each of which begins with
 // a digest of its rule.
 func (c wantedChain) matchesKernel(have *kernelTable) bool {
-	return slices.EqualFunc(c.rules, have.rules[c.name], func(want kernelRule, comment string) bool { return want.comment == comment })
+	sameComment := func(want kernelRule, comment string) bool { return want.comment == comment }
+	return slices.EqualFunc(c.rules, have.rules[c.name], sameComment)
 }
 
 // syncRules rewrites a chain unless it has exactly the wanted rules, in the wanted order.

@@ -56,7 +56,8 @@ func (t *tally) emit(now time.Time, format string, args ...any) {
 
 // streams returns the streams that can still get a reply.
 func (t *tally) streams() []*stream {
-	return slices.DeleteFunc([]*stream{t.newConns, t.longLived, t.udpFlow}, func(s *stream) bool { return s == nil || s.broken != nil })
+	isUnused := func(s *stream) bool { return s == nil || s.broken != nil }
+	return slices.DeleteFunc([]*stream{t.newConns, t.longLived, t.udpFlow}, isUnused)
 }
 
 // attempt registers a new connection attempt, and returns its index.
@@ -122,7 +123,8 @@ func (t *tally) showGaps(now time.Time) {
 // finished reports whether the measurement is over. After t.end it goes on until each stream has had another reply, or its gap
 // exceeds MaxGap. Otherwise an outage that begins in the last seconds would be measured as a short one.
 func (t *tally) finished(now time.Time) bool {
-	return !now.Before(t.end) && !slices.ContainsFunc(t.streams(), func(s *stream) bool { return s.lastReply.Before(t.end) && s.gap(now) <= t.MaxGap })
+	awaitsReply := func(s *stream) bool { return s.lastReply.Before(t.end) && s.gap(now) <= t.MaxGap }
+	return !now.Before(t.end) && !slices.ContainsFunc(t.streams(), awaitsReply)
 }
 
 // losses counts the finished attempts, the lost ones, and the longest series of lost ones.

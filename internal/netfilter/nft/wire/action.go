@@ -64,7 +64,8 @@ func (f Family) UndoDNAT() Statement {
 		OperationType: expr.PayloadWrite, SourceRegister: firstRegister, Base: expr.PayloadBaseTransportHeader,
 		Offset: 2, Len: 2, CsumType: expr.CsumTypeInet, CsumOffset: tcpChecksum,
 	}
-	return All(f.OriginalDst().load(firstRegister), fromExprs(address), f.original(unix.NFT_CT_PROTO_DST).load(firstRegister), fromExprs(port))
+	originalPort := f.original(unix.NFT_CT_PROTO_DST)
+	return All(f.OriginalDst().load(firstRegister), fromExprs(address), originalPort.load(firstRegister), fromExprs(port))
 }
 
 // The registers for the ports of a NAT statement. A register has 4 bytes, so the first port comes after the 16 bytes that an
@@ -86,7 +87,8 @@ func (f Family) SNATWithPorts(to Field, first, last uint16) Statement {
 
 // DNAT translates the destination address and port.
 func (f Family) DNAT(to netip.AddrPort) Statement {
-	return All(Value(Addr(to.Addr())).load(firstRegister), Value(Big16(to.Port())).load(firstPortRegister), f.dnat(firstPortRegister))
+	port := Value(Big16(to.Port()))
+	return All(Value(Addr(to.Addr())).load(firstRegister), port.load(firstPortRegister), f.dnat(firstPortRegister))
 }
 
 // KeepDestination DNATs the connection to the destination that it already has, so that no later NAT chain can change it.

@@ -100,7 +100,8 @@ func Network(offset, size int) Field {
 // Transport returns bytes at an offset from the start of the transport header.
 func Transport(offset, size int) Field {
 	const base = 3 // PROTO_BASE_TRANSPORT_HDR
-	return payload(expr.PayloadBaseTransportHeader, offset, bytesType(size)).withTypeof(typeofData(payloadExpression, rawHeader, 0, base, uint32(8*offset), uint32(8*size)))
+	typeof := typeofData(payloadExpression, rawHeader, 0, base, uint32(8*offset), uint32(8*size))
+	return payload(expr.PayloadBaseTransportHeader, offset, bytesType(size)).withTypeof(typeof)
 }
 
 var (

@@ -50,7 +50,8 @@ func SendCopy(index int) Statement { return toDevice("dup", unix.NFTA_DUP_SREG_D
 // toDevice returns the nftables expression with that name. attribute is where the expression takes the register that holds the
 // interface's index.
 func toDevice(name string, attribute uint16, index int) Statement {
-	return All(Value(Native(uint32(index))).load(firstRegister), custom(name, func(r *netlink.Request) { r.Put32(attribute, firstRegister) }))
+	putRegister := func(r *netlink.Request) { r.Put32(attribute, firstRegister) }
+	return All(Value(Native(uint32(index))).load(firstRegister), custom(name, putRegister))
 }
 
 // RewriteSrc replaces the source address of an IPv4 packet without conntrack, and corrects the packet's checksums.

@@ -103,7 +103,8 @@ func (tx *Transaction) AddRule(t Table, chain, comment string, statements ...Sta
 			e.PutText(unix.NFTA_RULE_CHAIN, chain)
 			e.Put(unix.NFTA_RULE_EXPRESSIONS|unix.NLA_F_NESTED, expressions...)
 			if comment != "" {
-				e.Put(unix.NFTA_RULE_USERDATA, userdata.AppendString(userdata.AppendString(nil, userdata.TypeComment, comment), ourRuleMarker, "yes")...)
+				withComment := userdata.AppendString(nil, userdata.TypeComment, comment)
+				e.Put(unix.NFTA_RULE_USERDATA, userdata.AppendString(withComment, ourRuleMarker, "yes")...)
 			}
 		})
 	}})
