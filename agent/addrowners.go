@@ -28,7 +28,8 @@ func (a *Agent) podsWithOwnedAddrs(
 	network.Bystanders = bystanders
 	update := a.addrOwners.Update(pods, network, a.view.Live(), time.Now())
 	for _, ownership := range update.Lost {
-		a.log.Info("the pod's interface or route is gone: treating its address as unknown until the API server reports its owner", "address", ownership.Addr, "pod", ownership.Pod)
+		a.log.Info("the pod's interface or route is gone: treating its address as unknown until the API server reports its owner",
+			"address", ownership.Addr, "pod", ownership.Pod)
 	}
 	for _, ownership := range update.Regained {
 		a.log.Info("the pod has its address again", "address", ownership.Addr, "pod", ownership.Pod)

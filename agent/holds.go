@@ -13,12 +13,11 @@ var holdAdvice = []struct {
 	message string
 }{
 	{steer.ByClusterIP, cluster.DestinationIsClusterIP,
-		"connections to a route's destination were rejected, because it is a Service's address and routes match after Service " +
-			"DNAT: " +
+		"connections to a route's destination were rejected, because it is a Service's address and routes match after Service DNAT: " +
 			"list the addresses of the Service's endpoints in the route"},
 	{steer.InPodPool, cluster.DestinationInPodPool,
-		"connections to a route's destination were dropped, because it is inside the pod pool, where routes steer only hostnames " +
-			"and CIDRs of at most 256 addresses: list the partner in that form, add it to except, or narrow --pod-pool"},
+		"connections to a route's destination were dropped, because it is inside the pod pool, " +
+			"where routes steer only hostnames and CIDRs of at most 256 addresses: list the partner in that form, add it to except, or narrow --pod-pool"},
 }
 
 // describeHolds adds a note for each of these counters that is not zero. It adds notes instead of problems, because a counter

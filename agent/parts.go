@@ -43,10 +43,16 @@ func (a *Agent) listParts() []part {
 		// On a host without Kubernetes, checks the hand-written Pods against the container networks.
 		{Describe: func(s *status.Status, plan cluster.Plan) { describeContainers(s, plan, a.cfg.Tunnel.Device) }},
 		// Keeps the node on the VXLAN network by which it reaches cloud VIPs.
-		{Tasks: []task.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}}, Describe: a.segment.describe},
+		{
+			Tasks:    []task.Task{{Name: "segment", Run: func(ctx context.Context) error { return a.segment.run(ctx, a.host) }}},
+			Describe: a.segment.describe,
+		},
 		// These two report leaks: connections that should use a VIP, but bypass it.
 		{Tasks: []task.Task{{Name: "conntrack index", Run: task.Infallible(a.leaks.KeepIndex)}}},
-		{Tasks: []task.Task{{Name: "leaks", Run: task.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}}, Describe: a.leaks.Describe},
+		{
+			Tasks:    []task.Task{{Name: "leaks", Run: task.Infallible(func(ctx context.Context) { a.leaks.Run(ctx, a.loop.Kick) })}},
+			Describe: a.leaks.Describe,
+		},
 		// Keeps conntrack from expiring idle TCP connections early.
 		{Tasks: []task.Task{{Name: "conntrack timeouts", Run: task.Infallible(a.timeoutRefresher.Run)}}},
 		// After a failover, makes the pods send TCP ACKs, from which the new holder learns the connections that were not replicated.
@@ -57,7 +63,10 @@ func (a *Agent) listParts() []part {
 		{Describe: a.retry.describe}, // shorter TCP retransmission timeouts
 		{Describe: a.fast.describe},  // the BPF fast path
 		// Learns the addresses of FQDN destinations.
-		{Tasks: []task.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.Serve(ctx, a.loop.Repair) }}}, Describe: a.names.Describe},
+		{
+			Tasks:    []task.Task{{Name: "names", Run: func(ctx context.Context) error { return a.names.Serve(ctx, a.loop.Repair) }}},
+			Describe: a.names.Describe,
+		},
 	}
 }
 

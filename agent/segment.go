@@ -56,7 +56,9 @@ func newSegmentEndpoint(cfg Config, routes *vxlan.Applier, view func() (cluster.
 	e.loop.Resync = time.Second
 	e.loop.Failure = "cannot set up the gateways' segment, will retry"
 	if vips := slices.DeleteFunc(slices.Clone(cfg.VIPs), func(v vip.VIP) bool { return !v.Cloud }); len(vips) > 0 {
-		e.segment, err = segment.Open(segment.Config{Program: segment.Agent, Local: cfg.NodeIP, Port: cfg.Segment.Port, VNI: cfg.Tunnel.VNI, VIPs: vips, Routes: routes})
+		e.segment, err = segment.Open(segment.Config{
+			Program: segment.Agent, Local: cfg.NodeIP, Port: cfg.Segment.Port, VNI: cfg.Tunnel.VNI, VIPs: vips, Routes: routes,
+		})
 	}
 	return e, err
 }

@@ -89,7 +89,10 @@ func (a *Agent) unknownSourcesPart() part {
 		return found
 	}
 	return part{
-		Tasks:    []task.Task{{Name: "unknown sources", Run: task.Infallible(func(ctx context.Context) { reconcile.Every(ctx, readDropsEvery, count) })}},
+		Tasks: []task.Task{{
+			Name: "unknown sources",
+			Run:  task.Infallible(func(ctx context.Context) { reconcile.Every(ctx, readDropsEvery, count) }),
+		}},
 		Problems: sources{problems},
 	}
 }

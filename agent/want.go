@@ -68,7 +68,9 @@ func (a *Agent) describeNode(run *applyRun, family inet.Family) (steer.Node, []c
 	pods = pods.WithOutliers(cluster.OutlierAddrs{Subnets: run.outlierAddrs.Subnets}, family)
 	problems := pods.Problems(run.snap.Routes, a.cfg.NodeName, family)
 	pods = pods.WithOutliers(run.outlierAddrs, family).WithKnown(run.unlistedBystanders, family)
-	view := cluster.NodeView{Snapshot: run.local, Family: family, Plan: run.rulesPlan.Of(family), PlanProblems: run.planProblems, PodRanges: pods}
+	view := cluster.NodeView{
+		Snapshot: run.local, Family: family, Plan: run.rulesPlan.Of(family), PlanProblems: run.planProblems, PodRanges: pods,
+	}
 	return steer.Node{
 		Tunnel: run.tunnel, Family: family, Plan: run.plan.Of(family), Holds: view.Holds(), Pods: pods,
 		VIPs: tunnel.OfFamily(family, run.policyRoutes), Marked: a.ctMarks.Get(), Grace: run.grace,

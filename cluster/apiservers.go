@@ -23,6 +23,7 @@ func reportAPIServers(r *Route, i int, d Destination, servers []netip.AddrPort, 
 	}
 	if len(covered) > 0 {
 		found.add(routeObject(r.Name), d.field(i), RouteMatchesAPIServer,
-			"%s matches the cluster's API server, which is not on a Node: add %s to except, or to the destinations if this is intended", d.text(), strings.Join(covered, ", "))
+			"%s matches the cluster's API server, which is not on a Node: add %s to except, or to the destinations if this is intended",
+			d.text(), strings.Join(covered, ", "))
 	}
 }

@@ -220,7 +220,8 @@ func (v DeletedRoutes) Notes(plan Plan) []Problem {
 				"the route was deleted, and its terminating pods cannot open connections to its destinations: wait until they have ended")
 		default:
 			found.add(routeObject(r.Name), "", RouteDeleted,
-				"the route was deleted, and its pods cannot open connections to its destinations for %s: create it again, or wait", DeletedRouteBlocksFor)
+				"the route was deleted, and its pods cannot open connections to its destinations for %s: create it again, or wait",
+				DeletedRouteBlocksFor)
 		}
 	}
 	return found

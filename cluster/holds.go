@@ -83,9 +83,14 @@ func (n NodeView) Holds() []Hold {
 	evicted.Reject = true
 	holds := []Hold{holdOnOwnPods(HoldDeleted, n.Plan, func(r *PlannedRoute) bool { return r.BlocksOnly && !r.Rejects }), evicted}
 	if listed := n.listedClusterIPs(); len(listed.Sources) > 0 {
-		holds = append(holds, Hold{Kind: HoldClusterIP, From: sendersOf(listed), Dialled: listed, To: n.outsideCluster(), SparesDNSAndAPI: true, Reject: true})
+		holds = append(holds, Hold{
+			Kind: HoldClusterIP, From: sendersOf(listed), Dialled: listed,
+			To: n.outsideCluster(), SparesDNSAndAPI: true, Reject: true,
+		})
 	}
-	holds = append(holds, Hold{Kind: HoldUnknown, From: unknown, To: destinationsOf(n.Plan, failsClosed)}, Hold{Kind: HoldExclusive, From: everyPod, To: exclusiveDestinations(n.Plan)})
+	holds = append(holds, Hold{Kind: HoldUnknown, From: unknown, To: destinationsOf(n.Plan, failsClosed)}, Hold{
+		Kind: HoldExclusive, From: everyPod, To: exclusiveDestinations(n.Plan),
+	})
 	if !routeless.empty() {
 		holds = append(holds, Hold{Kind: HoldRouteless, From: routeless, To: n.outsideCluster(), SparesDNSAndAPI: true})
 	}

@@ -45,7 +45,9 @@ func (r *Route) implied(apiServers []netip.AddrPort) (all []Destination) {
 				}
 			}
 			// position is the place of the /0 in the spec, counted from 1, so that messages can name its field.
-			all = append(all, Destination{CIDR: cidr, Except: normalize(except), Ports: d.Ports, position: cmp.Or(d.position, i+1), implied: true})
+			all = append(all, Destination{
+				CIDR: cidr, Except: normalize(except), Ports: d.Ports, position: cmp.Or(d.position, i+1), implied: true,
+			})
 		}
 		// ::/0 implies all of IPv4 but the private ranges. 0.0.0.0/0 implies global IPv6, and the NAT64 form of itself.
 		if family == inet.IPv6 {

@@ -55,8 +55,7 @@ var (
 	HolderImpaired = declare(ProblemKind{
 		Code: "holder-impaired", Effect: Drop, Check: "impaired",
 		Meaning: "a VIP's holder has a fault that harms its traffic",
-		Fix: "fix this node's other findings: the VIP moves by itself only to a gateway that is healthier and has its " +
-			"connections",
+		Fix:     "fix this node's other findings: the VIP moves by itself only to a gateway that is healthier and has its connections",
 	})
 	VersionsDiffer = declare(ProblemKind{
 		Code: "versions-differ", Check: "version",
@@ -66,20 +65,19 @@ var (
 	ClockDiffers = declare(ProblemKind{
 		Code: "clock-differs", Check: "clock",
 		Meaning: "a host's clock is off",
-		Fix: "check the host's time synchronization (NTP): until then, timestamps of different nodes cannot be " +
-			"compared",
+		Fix:     "check the host's time synchronization (NTP): until then, timestamps of different nodes cannot be compared",
 	})
 	PriorityRefused = declare(ProblemKind{
 		Code: "priority-refused", Check: "priority",
 		Meaning: "a gateway lacks its scheduling priority",
-		Fix: "give the gateway SYS_NICE and, for --priority realtime, a cgroup with a real-time budget: otherwise a " +
-			"busy host can cause needless failovers",
+		Fix: "give the gateway SYS_NICE and, for --priority realtime, a cgroup with a real-time budget: " +
+			"otherwise a busy host can cause needless failovers",
 	})
 	CPULimited = declare(ProblemKind{
 		Code: "cpu-limited", Check: "priority",
 		Meaning: "a gateway has a CPU limit",
-		Fix: "remove the CPU limit, because a throttled gateway loses its lease; in Kubernetes, also check the " +
-			"namespace for a LimitRange that sets a default limit",
+		Fix: "remove the CPU limit, because a throttled gateway loses its lease; " +
+			"in Kubernetes, also check the namespace for a LimitRange that sets a default limit",
 	})
 	StandbyNotInSync = declare(ProblemKind{
 		Code: "standby-not-in-sync", Check: "replication",
@@ -119,8 +117,7 @@ var (
 	AccountingOff = declare(ProblemKind{
 		Code: "accounting-off", Check: "accounting",
 		Meaning: "nf_conntrack_acct is 0, so audit records have no counts",
-		Fix: "set it to 1 on this node, in /etc/sysctl.d or with a privileged DaemonSet; this affects new connections " +
-			"only",
+		Fix:     "set it to 1 on this node, in /etc/sysctl.d or with a privileged DaemonSet; this affects new connections only",
 	})
 	NeighbourTableSmall = declare(ProblemKind{
 		Code: "neighbour-table-small", Check: "neighbours",

@@ -245,8 +245,7 @@ var (
 	ARPIgnored = declare(ProblemKind{
 		Code: "arp-ignored", Reason: Misconfigured, Effect: Drop, Fault: ARP, Check: "arp", Total: true,
 		Meaning: "arp_ignore keeps the kernel from answering for a VIP",
-		Fix: "set arp_ignore to 0, or to 1 as kube-proxy's strict ARP does, both for the interface and in " +
-			"net.ipv4.conf.all",
+		Fix:     "set arp_ignore to 0, or to 1 as kube-proxy's strict ARP does, both for the interface and in net.ipv4.conf.all",
 	})
 	RPFilterStrict = declare(ProblemKind{
 		Code: "rp-filter-strict", Reason: Misconfigured, Effect: Drop, Fault: ReversePath,
@@ -296,8 +295,7 @@ var (
 	VIPUnreachable = declare(ProblemKind{
 		Code: "vip-unreachable", Reason: Unanswered, Effect: Drop, Check: "mtu",
 		Meaning: "neither a ping nor TCP reaches a VIP from a node",
-		Fix: "check that the VIP has a holder, and that the network allows ICMP and TCP to it (--names-port, 7966 by " +
-			"default)",
+		Fix:     "check that the VIP has a holder, and that the network allows ICMP and TCP to it (--names-port, 7966 by default)",
 	})
 	VIPFiltered = declare(ProblemKind{
 		Code: "vip-filtered", Reason: Unanswered, Effect: Drop, Severity: Warning, Check: "mtu",
@@ -312,8 +310,8 @@ var (
 	PortlessUnanswered = declare(ProblemKind{
 		Code: "portless-unanswered", Reason: Unanswered, Effect: Drop, Severity: Warning, Check: "conntrack",
 		Meaning: "a pod's traffic in a protocol without ports gets no reply",
-		Fix: "this protocol has no ports, so only one pod per VIP can use it with a partner: give other pods a route " +
-			"with another VIP; otherwise check the partner",
+		Fix: "this protocol has no ports, so only one pod per VIP can use it with a partner: " +
+			"give other pods a route with another VIP; otherwise check the partner",
 	})
 	LocalAgentSilent = declare(ProblemKind{
 		Code: "local-agent-silent", Reason: NoAgent,

@@ -71,7 +71,8 @@ func (m MissingAddrs) Problems(plan Plan, node string) []Problem {
 			found.add(routeObject(r.Name), "spec.destinations", HostnameAwaited,
 				"Node %s has no addresses for %s from the holder of %s or from DNS yet, "+
 					"so it blocks the route's pods outside their known destinations: "+
-					"check that the VIP has a holder, and that the node reaches its --names-port and the --names-server", node, hosts[0], r.VIP())
+					"check that the VIP has a holder, and that the node reaches its --names-port and the --names-server",
+				node, hosts[0], r.VIP())
 		}
 	}
 	return found

@@ -86,7 +86,8 @@ func (s *selection) podAddrs(pods []Pod, nonPod nonPodAddrs) []podAddr {
 		if p.HostNetwork {
 			if len(c.all) > 0 {
 				s.found.add(podObject(p), "spec.hostNetwork", PodHasHostAddress,
-					"the pod shares its node's address, so %s cannot steer its traffic: remove hostNetwork, or remove the route from the pod", s.describeRoutes(c.all))
+					"the pod shares its node's address, so %s cannot steer its traffic: remove hostNetwork, or remove the route from the pod",
+					s.describeRoutes(c.all))
 			}
 			continue
 		}
@@ -248,6 +249,7 @@ func (s *selection) reportNoTunnelEnd(c podAddr, nodes map[string]*Node) {
 			"there is no Node %s, %s: add the Node, or correct spec.nodeName", c.pod.Node, consequence)
 	default:
 		s.found.add(podObject(c.pod), "spec.nodeName", PodNodeUnknown,
-			"Node %s has no address of the family of %s, %s: add an InternalIP to its status.addresses", c.pod.Node, c.pod.addrAsWritten(c.addr), consequence)
+			"Node %s has no address of the family of %s, %s: add an InternalIP to its status.addresses",
+			c.pod.Node, c.pod.addrAsWritten(c.addr), consequence)
 	}
 }

@@ -66,6 +66,7 @@ func (n NodeView) outsideCluster() netfilter.Classifier {
 	ownPodCIDRs := filter(n.PodRanges.Ranges, func(p *netip.Prefix) bool { return !slices.Contains(n.PodPool, *p) })
 	own := reservedRanges(nodesOf(n.Nodes, new(problems)), nil, n.PodRanges.Known, slices.Concat(n.InternalRanges(), ownPodCIDRs))
 	return netfilter.Classifier{
-		DefaultTargets: []netfilter.Target{{CIDR: everything, Value: Matched}}, Except: ofFamily(n.Family, own.prefixes(), (*netip.Prefix).Addr),
+		DefaultTargets: []netfilter.Target{{CIDR: everything, Value: Matched}},
+		Except:         ofFamily(n.Family, own.prefixes(), (*netip.Prefix).Addr),
 	}
 }

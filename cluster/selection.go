@@ -51,7 +51,10 @@ type families struct{ v4, v6 bool }
 
 func familiesOf(r *Route) families {
 	hasHost := len(r.hosts) > 0 // a hostname may resolve to addresses of either family
-	return families{v4: hasHost || usesFamily(inet.IPv4, r.VIPs, r.Destinations), v6: hasHost || usesFamily(inet.IPv6, r.VIPs, r.Destinations)}
+	return families{
+		v4: hasHost || usesFamily(inet.IPv4, r.VIPs, r.Destinations),
+		v6: hasHost || usesFamily(inet.IPv6, r.VIPs, r.Destinations),
+	}
 }
 
 type namespace struct {
@@ -262,7 +265,8 @@ func (s *selection) report(object Object, namespace string, w unusableRoute) {
 			"Namespace %s is unknown, so EgressRoute %s cannot allow it: add the Namespace with its labels", namespace, w.name)
 	default:
 		s.found.add(object, annotationField, NamespaceNotAllowed,
-			"EgressRoute %s does not allow namespace %s: remove the route from the annotation, or name one that allows the namespace", w.name, namespace)
+			"EgressRoute %s does not allow namespace %s: remove the route from the annotation, or name one that allows the namespace",
+			w.name, namespace)
 	}
 }
 

@@ -96,7 +96,8 @@ func (s Snapshot) noteSubnetsOutsidePodCIDRs(found *problems) {
 			}
 			if slices.ContainsFunc(s.Nodes, lacks) {
 				found.add(podObject(p), "status.podIPs", SubnetOutsidePodCIDR,
-					"%s is in no pod CIDR of Node %s: correct the subnet or spec.nodeName, or add the subnet to the Node's podCIDRs", subnet, p.Node)
+					"%s is in no pod CIDR of Node %s: correct the subnet or spec.nodeName, or add the subnet to the Node's podCIDRs",
+					subnet, p.Node)
 			}
 		}
 	}

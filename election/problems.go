@@ -61,12 +61,15 @@ func (m *Machine) Problems() []string {
 	for _, id := range slices.Sorted(maps.Keys(ms.known)) {
 		p := ms.known[id]
 		if m.hasConfigMismatch(p) && p.voterChange != (Change{}) { // p runs with --previous-members
-			add("member %s: its --previous-members are not the --members of %s: its messages are ignored; correct either flag", id, m.cfg.ID)
+			add("member %s: its --previous-members are not the --members of %s: its messages are ignored; correct either flag",
+				id, m.cfg.ID)
 		} else if m.hasConfigMismatch(p) && p.mismatch.replicas != m.cfg.Replicas {
-			add("member %s: has replicas %d, %s has %d: its messages are ignored; give every member the same --replicas", id, p.mismatch.replicas, m.cfg.ID, m.cfg.Replicas)
+			add("member %s: has replicas %d, %s has %d: its messages are ignored; give every member the same --replicas",
+				id, p.mismatch.replicas, m.cfg.ID, m.cfg.Replicas)
 		}
 		if (m.isLive(id) || m.hasConfigMismatch(p)) && p.timing != m.cfg.Timing {
-			add("member %s: has timing (%v), %s has (%v): a failover takes the longer lease; give every member the same --timing", id, p.timing, m.cfg.ID, m.cfg.Timing)
+			add("member %s: has timing (%v), %s has (%v): a failover takes the longer lease; give every member the same --timing",
+				id, p.timing, m.cfg.ID, m.cfg.Timing)
 		}
 		if own := m.vips(); m.isLive(id) && p.vipsComplete() && !slices.Equal(p.vips, own) {
 			add("member %s: has another list of VIPs than %s%s%s: a VIP that some gateways lack may have no holder, or may not survive a failover; give every member the same --vip",

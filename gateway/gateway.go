@@ -129,7 +129,10 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	}
 	check.WarnExposed(log, cfg.KeyFile, cfg.TokenFile)
 	metrics := server.NewMetrics()
-	r := &Gateway{cfg: cfg, configured: cfg.VIPs, log: log, metrics: metrics, applied: apply.NewApplied(metrics.Applied), started: time.Now()}
+	r := &Gateway{
+		cfg: cfg, configured: cfg.VIPs, log: log, metrics: metrics,
+		applied: apply.NewApplied(metrics.Applied), started: time.Now(),
+	}
 	var err error
 	if r.filter, err = apply.OpenFilter(snat.TableName, cfg.SNAT.Tunnel, cfg.SNAT.NamesPort, log); err != nil {
 		return nil, err
@@ -164,7 +167,9 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	}
 	r.board = news.NewBoard(cfg.blocks(), r.gossip.SetAdvert)
 	// Tables only has to say which routing tables are the gateway's. So it is a tunnel plan without a local address or pods.
-	a.kernel = &apply.Applier{Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.GatewayPlan(netip.Addr{}, nil)}
+	a.kernel = &apply.Applier{
+		Tunnel: r.tunnel, Filter: r.filter, Port: cfg.SNAT.Tunnel.Port, Tables: cfg.SNAT.Tunnel.GatewayPlan(netip.Addr{}, nil),
+	}
 	r.markConflicts = check.NewConflicts(cfg.SNAT.Tunnel.Marks, cfg.SNAT.Zone, r.tunnel, log)
 	r.splitter = newSplitter(log)
 	r.page = statuspage.New(r.pageView)
@@ -178,7 +183,10 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	// The DNS cache (a.names) starts with the routes that the previous process saved.
 	saved, _ := r.view.Saved()
 	r.arrivals = arrivals.New(r.loop.Hurry) // Hurry is a Kick that skips the rate limit
-	a.names = store.New(store.Config{Routes: saved.WithBlocks(cfg.blocks()).Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"), OnGateway: true, Changed: r.loop.Hurry, Log: log})
+	a.names = store.New(store.Config{
+		Routes: saved.WithBlocks(cfg.blocks()).Routes, File: filepath.Join(cfg.StateDir, "gateway-names.json"),
+		OnGateway: true, Changed: r.loop.Hurry, Log: log,
+	})
 	if r.fence, err = fence.New(r.host); err != nil {
 		return nil, err
 	}
@@ -196,17 +204,21 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	}
 	// RunHealthChecks is called when a holder has reported a fault that this host may have too.
 	if r.owner, err = holder.New(holder.Config{
-		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs, Configured: r.configured, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
-		VoteOnly: cfg.VoteOnly, VoteOnlyNodes: cfg.VoteOnlyNodes, Timing: timing.ForTick(boottime.Tick()), SlowestLease: election.SlowestLease(cfg.Timing),
+		Name: cfg.Gossip.Name, NodeName: cfg.NodeName, NodeIP: cfg.NodeIP, VIPs: cfg.VIPs,
+		Configured: r.configured, Replicas: cfg.Replicas, Members: cfg.Members, Join: cfg.Gossip.Join,
+		VoteOnly: cfg.VoteOnly, VoteOnlyNodes: cfg.VoteOnlyNodes,
+		Timing: timing.ForTick(boottime.Tick()), SlowestLease: election.SlowestLease(cfg.Timing),
 		HandoverTimeout: cfg.HandoverTimeout, SpreadDelay: cfg.SpreadDelay, StateDir: cfg.StateDir,
 		PreviousMembers: cfg.PreviousMembers, LongestLease: election.LongestLease(cfg.Timing),
 		Host: r.host, Fence: r.fence, Gossip: r.gossip, GossipPort: cfg.Gossip.Bind.Port(), Mirror: r.mirror, Metrics: metrics,
-		View: r.planAndLatestView, OnHolderChange: r.page.Changed, RunHealthChecks: r.recheckHealth, Reassess: r.assessLoop.Kick, Reapply: r.loop.Kick,
+		View: r.planAndLatestView, OnHolderChange: r.page.Changed,
+		RunHealthChecks: r.recheckHealth, Reassess: r.assessLoop.Kick, Reapply: r.loop.Kick,
 	}, log); err != nil {
 		return nil, err
 	}
 	r.nextHops = nexthop.New(nexthop.Config{
-		Host: r.host, Tunnel: cfg.SNAT.Tunnel.Device, VIPs: r.owner.Holdable, Plan: r.currentPlan, Leased: r.fence.IsOpen, Changed: r.assessLoop.Kick, Log: log,
+		Host: r.host, Tunnel: cfg.SNAT.Tunnel.Device, VIPs: r.owner.Holdable,
+		Plan: r.currentPlan, Leased: r.fence.IsOpen, Changed: r.assessLoop.Kick, Log: log,
 	})
 	if err := r.addAnnouncers(); err != nil {
 		return nil, err
@@ -215,7 +227,8 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 	a.sweeper.Resume(saved.Pods, r.view.Live)
 	if r.lockedBytes, err = priority.LockProgram(); err != nil {
 		r.notLockedReason = err.Error()
-		log.Info("the program is not locked in memory: a host that is short of memory may pause the gateway", "reason", r.notLockedReason)
+		log.Info("the program is not locked in memory: a host that is short of memory may pause the gateway",
+			"reason", r.notLockedReason)
 	}
 	// Let more garbage accumulate between collections. Otherwise the election's heartbeats would cause frequent ones.
 	priority.CollectLater(len(cfg.VIPs) * garbagePerVIP)

@@ -47,7 +47,10 @@ func dhcpRules(vips []tunnel.PolicyRoute) []nf.Rule {
 		return nil
 	}
 	return []nf.Rule{{
-		Match:  nf.Match{DstSet: vipSet, Protocol: nf.Protocols{"udp"}, SrcPorts: nf.Ports{First: dhcpServer, Last: dhcpServer}, DstPort: dhcpClient},
+		Match: nf.Match{
+			DstSet: vipSet, Protocol: nf.Protocols{"udp"},
+			SrcPorts: nf.Ports{First: dhcpServer, Last: dhcpServer}, DstPort: dhcpClient,
+		},
 		Action: nf.Return{}, Why: "the host's DHCP client renews the anchor",
 	}}
 }
@@ -56,7 +59,9 @@ func dhcpRules(vips []tunnel.PolicyRoute) []nf.Rule {
 func dhcpClientRules(vips []tunnel.PolicyRoute) []nf.Rule {
 	rules := dhcpRules(vips)
 	for i := range rules {
-		rules[i].Match = nf.Match{Protocol: nf.Protocols{"udp"}, SrcPorts: nf.Ports{First: dhcpClient, Last: dhcpClient}, DstPort: dhcpServer}
+		rules[i].Match = nf.Match{
+			Protocol: nf.Protocols{"udp"}, SrcPorts: nf.Ports{First: dhcpClient, Last: dhcpClient}, DstPort: dhcpServer,
+		}
 	}
 	return rules
 }

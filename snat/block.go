@@ -46,12 +46,16 @@ func blockRulesOf(cfg Config, family inet.Family, plan cluster.Plan, vips []tunn
 		//   - It arrives from the link. Any address of the block counts then, because an open connection keeps its address even
 		//     if its route no longer has it.
 		if link := cfg.BlockLinks[v.VIP]; link != "" {
-			b.beforeConntrack = append(b.beforeConntrack, nf.Rule{Match: nf.Match{DstNet: block, In: link, Unicast: true}, Action: nf.Goto{Chain: "to-block"}})
+			b.beforeConntrack = append(b.beforeConntrack, nf.Rule{
+				Match: nf.Match{DstNet: block, In: link, Unicast: true}, Action: nf.Goto{Chain: "to-block"},
+			})
 			replies.DstSet = "in-use-" + v.VIP.String()
 			b.sets = append(b.sets, nf.Set{Name: replies.DstSet, Addrs: plan.InBlock(v.VIP)})
 		}
 		b.beforeConntrack = append(b.beforeConntrack, nf.Rule{Match: replies, Action: nf.Goto{Chain: "to-block"}})
-		b.afterConntrack = append(b.afterConntrack, nf.Rule{Match: nf.Match{DstNet: block, Mark: &replyMark}, Action: nf.Goto{Chain: "block-unmatched"}})
+		b.afterConntrack = append(b.afterConntrack, nf.Rule{
+			Match: nf.Match{DstNet: block, Mark: &replyMark}, Action: nf.Goto{Chain: "block-unmatched"},
+		})
 	}
 	if b.maps == nil {
 		return b
@@ -61,7 +65,9 @@ func blockRulesOf(cfg Config, family inet.Family, plan cluster.Plan, vips []tunn
 	var clusterParts []nf.Rule
 	for _, p := range plan.NotInBlocks {
 		if family.Has(p.Addr()) {
-			clusterParts = append(clusterParts, nf.Rule{Match: nf.Match{DstNet: p}, Action: nf.Return{}, Why: "the cluster uses this part of a block"})
+			clusterParts = append(clusterParts, nf.Rule{
+				Match: nf.Match{DstNet: p}, Action: nf.Return{}, Why: "the cluster uses this part of a block",
+			})
 		}
 	}
 	b.chains = []nf.Chain{
@@ -69,7 +75,10 @@ func blockRulesOf(cfg Config, family inet.Family, plan cluster.Plan, vips []tunn
 		// Drop the packets that belong to no connection. A block's addresses are not local, so the host would otherwise send
 		// them back to the router.
 		{Name: "block-unmatched", Rules: []nf.Rule{
-			{Match: nf.Match{Protocol: nf.ICMP(family)}, Action: nf.Drop{}, Why: "the gateway reads solicitations and the replies to its pings from packet sockets"},
+			{
+				Match: nf.Match{Protocol: nf.ICMP(family)}, Action: nf.Drop{},
+				Why: "the gateway reads solicitations and the replies to its pings from packet sockets",
+			},
 			{Count: RefusedUnmatched, Action: nf.Drop{}},
 		}},
 	}

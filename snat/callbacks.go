@@ -70,7 +70,9 @@ func callbacksOf(cfg Config, family inet.Family, plan cluster.Plan, marks map[ne
 		if mark := marks[b.VIP]; chainOfMark[mark] == "" {
 			m := nf.Masked{Value: mark, Mask: mask}
 			chainOfMark[mark] = "call-" + b.VIP.String()
-			c.chains = append(c.chains, nf.Chain{Name: chainOfMark[mark], Rules: []nf.Rule{{Action: nf.SetMark(m)}, {Action: countByRoute}}})
+			c.chains = append(c.chains, nf.Chain{
+				Name: chainOfMark[mark], Rules: []nf.Rule{{Action: nf.SetMark(m)}, {Action: countByRoute}},
+			})
 		}
 		ports.Sources = append(ports.Sources, nf.Source{Addr: b.VIP, Protocol: uint8(b.Protocol), Port: b.Port})
 		for _, p := range b.Pods {
@@ -84,21 +86,32 @@ func callbacksOf(cfg Config, family inet.Family, plan cluster.Plan, marks map[ne
 	// A hairpin is a connection from one of this node's pods to a VIP. The node's agent DNATs it.
 	if h := cfg.Hairpin; len(h.Callbacks) > 0 {
 		c.sets = append(c.sets, nf.Set{Name: localPods, Addrs: h.Pods})
-		c.hairpin = []nf.Rule{{Match: nf.Match{SrcSet: localPods}, Action: nf.Return{}, Why: "the agent DNATs callbacks from this node's pods"}}
+		c.hairpin = []nf.Rule{{
+			Match: nf.Match{SrcSet: localPods}, Action: nf.Return{}, Why: "the agent DNATs callbacks from this node's pods",
+		}}
 		for _, r := range h.Ranges {
 			c.hairpin = append(c.hairpin, nf.Rule{Match: nf.Match{SrcNet: r}, Action: nf.Return{}})
 		}
 	}
 	c.toPod = []nf.Rule{
-		{Match: nf.Match{In: device, NotMark: &noMark, DstSet: endpointPods}, Action: nf.Return{}, Why: "a callback on its way to a pod, not egress traffic"},
-		{Match: nf.Match{In: device, NotMark: &noMark, Protocol: nf.ICMP(family), DstLocal: true}, Action: nf.Return{}, Why: "the holder's probe for callback support on this node"},
+		{
+			Match:  nf.Match{In: device, NotMark: &noMark, DstSet: endpointPods},
+			Action: nf.Return{}, Why: "a callback on its way to a pod, not egress traffic",
+		},
+		{
+			Match:  nf.Match{In: device, NotMark: &noMark, Protocol: nf.ICMP(family), DstLocal: true},
+			Action: nf.Return{}, Why: "the holder's probe for callback support on this node",
+		},
 	}
 	c.atVIP = []nf.Rule{
 		// A new connection to a callback's port goes to callChain, which checks the caller.
 		{Match: nf.Match{Mark: &toPod, State: nf.New}, Action: nf.Classify{By: portsClassifier, To: map[uint32]string{1: callChain}}},
 		// Any other packet that would create a conntrack entry (Unconfirmed) belongs to no connection. The chain unmatched
 		// handles it.
-		{Match: nf.Match{Mark: &toPod, Unconfirmed: true, DstSet: vipSet}, Action: nf.Goto{Chain: unmatched}, Why: "any ct mark is that of other software"},
+		{
+			Match:  nf.Match{Mark: &toPod, Unconfirmed: true, DstSet: vipSet},
+			Action: nf.Goto{Chain: unmatched}, Why: "any ct mark is that of other software",
+		},
 		// Count and pass the packets of known connections.
 		{Match: nf.Match{Mark: &toPod, NotConnMark: &noMark}, Action: countByRoute},
 		{Match: nf.Match{Mark: &toPod, NotConnMark: &noMark}, Action: nf.Return{}},
@@ -107,7 +120,10 @@ func callbacksOf(cfg Config, family inet.Family, plan cluster.Plan, marks map[ne
 	c.intoTunnel = []nf.Rule{{Match: nf.Match{NotMark: &noMark, DstSet: endpointPods}, Action: nf.Goto{Chain: "reply-out"}}}
 	// The first rule matches a callback that enters the tunnel. The second matches one that comes out of it, for a pod on this node.
 	c.keepSource = []nf.Rule{
-		{Match: nf.Match{Out: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade"},
+		{
+			Match:  nf.Match{Out: device, NotConnMark: &noMark, DstSet: endpointPods},
+			Action: nf.KeepSource{}, Why: "keep the caller's address: runs before any masquerade",
+		},
 		{Match: nf.Match{In: device, NotConnMark: &noMark, DstSet: endpointPods}, Action: nf.KeepSource{}},
 	}
 	// A NAT chain sees only the first packet of a connection.
@@ -119,7 +135,10 @@ func callbacksOf(cfg Config, family inet.Family, plan cluster.Plan, marks map[ne
 			{Match: firstPacket, Action: nf.Drop{}, Why: "no pod is ready: drop, so that the caller retries"},
 		}},
 		nf.Chain{Name: callChain, Rules: []nf.Rule{
-			{Match: nf.Match{State: nf.MidStream}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "unknown TCP connection: a pod would answer with a reset"},
+			{
+				Match: nf.Match{State: nf.MidStream}, Count: RefusedUnmatched, Action: nf.Drop{},
+				Why: "unknown TCP connection: a pod would answer with a reset",
+			},
 			// An allowed caller gets its ct mark, and goes to the chain of its VIP. Any other caller reaches the last rule.
 			{Action: nf.Classify{By: callersClassifier}},
 			{Action: nf.GotoByConnMark{Mask: mask, To: chainOfMark}},

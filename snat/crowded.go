@@ -90,7 +90,10 @@ func lowerRangeRules(cfg Config, vip netip.Addr, callbacks []cluster.PlannedCall
 		ports := usableLowerPorts(ranges[lower], c.To, cfg.Tunnel.Port)
 		rules = append(rules, nf.Rule{
 			// A Percent of 0 matches all packets, so 100 becomes 0.
-			Match:  nf.Match{Dst: c.To.Addr, Protocol: nf.Protocols{protocol.String()}, SrcPorts: from, DstPort: c.To.Port, Percent: c.Percent % 100},
+			Match: nf.Match{
+				Dst: c.To.Addr, Protocol: nf.Protocols{protocol.String()},
+				SrcPorts: from, DstPort: c.To.Port, Percent: c.Percent % 100,
+			},
 			Action: nf.SNAT{To: vip, Ports: ports}, Why: "the destination is crowded",
 		})
 	}

@@ -12,5 +12,8 @@ func healthRulesOf(cfg Config) (input, out []nf.Rule) {
 	}
 	tcp, port := nf.Protocols{"tcp"}, cfg.HealthPort
 	return []nf.Rule{{Match: nf.Match{DstSet: vipSet, Protocol: tcp, DstPort: port}, Action: nf.Return{}}},
-		[]nf.Rule{{Match: nf.Match{SrcSet: vipSet, Protocol: tcp, SrcPorts: nf.Ports{First: port, Last: port}}, Action: nf.Goto{Chain: intoZone}}}
+		[]nf.Rule{{
+			Match:  nf.Match{SrcSet: vipSet, Protocol: tcp, SrcPorts: nf.Ports{First: port, Last: port}},
+			Action: nf.Goto{Chain: intoZone},
+		}}
 }

@@ -92,5 +92,8 @@ func bandwidthChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint32)
 		return nil
 	}
 	chains = append(chains, nf.Chain{Name: "excess", Rules: []nf.Rule{{Count: LimitBandwidth, Action: nf.Drop{}}}})
-	return append(chains, nf.Chain{Name: "bandwidth", Hook: nf.ForwardMangle, Early: true, Rules: []nf.Rule{{Match: nf.Match{Zone: cfg.Zone}, Action: routes}}})
+	return append(chains, nf.Chain{
+		Name: "bandwidth", Hook: nf.ForwardMangle, Early: true,
+		Rules: []nf.Rule{{Match: nf.Match{Zone: cfg.Zone}, Action: routes}},
+	})
 }

@@ -28,7 +28,9 @@ func nameRulesOf(cfg Config, plan cluster.Plan) (t nameRules) {
 	fromNode.SrcSet = peers
 	t.outer = []nf.Rule{{Match: fromNode, Action: nf.Goto{Chain: "names"}}}
 	t.input = []nf.Rule{{Match: fromNode, Action: nf.Return{}}, {Match: toPort, Count: RefusedPeer, Action: nf.Drop{}}}
-	t.out = []nf.Rule{{Match: nf.Match{SrcSet: tunnelAddrSet, Protocol: tcp, SrcPorts: nf.Ports{First: port, Last: port}}, Action: nf.NoTrack{}}}
+	t.out = []nf.Rule{{
+		Match: nf.Match{SrcSet: tunnelAddrSet, Protocol: tcp, SrcPorts: nf.Ports{First: port, Last: port}}, Action: nf.NoTrack{},
+	}}
 	t.chains = []nf.Chain{{Name: "names", Rules: []nf.Rule{{Action: nf.NoTrack{}}}}}
 	return t
 }

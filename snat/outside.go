@@ -22,10 +22,16 @@ func OutsideChains(cfg Config, family inet.Family) []nf.Chain {
 	noMark := nf.Masked{Mask: cfg.Tunnel.Marks.Mask} // a packet that was tunnelled to a VIP has that VIP's fwmark
 	return []nf.Chain{
 		{Name: "outside-in", Hook: nf.PreroutingRaw, Rules: []nf.Rule{
-			{Match: nf.Match{In: cfg.Tunnel.Device, Mark: &noMark}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "this host has no pods, so the tunnel ends only at a VIP"},
+			{
+				Match: nf.Match{In: cfg.Tunnel.Device, Mark: &noMark}, Count: RefusedUnmatched,
+				Action: nf.Drop{}, Why: "this host has no pods, so the tunnel ends only at a VIP",
+			},
 		}},
 		{Name: "outside-errors", Hook: nf.OutputRoute, Rules: []nf.Rule{
-			{Match: nf.Match{Protocol: nf.ICMP(family), Zone: cfg.Zone, DstSet: podSet}, Action: nf.SetMark(cfg.ReplyMark()), Why: "send ICMP errors to pods through the tunnel"},
+			{
+				Match:  nf.Match{Protocol: nf.ICMP(family), Zone: cfg.Zone, DstSet: podSet},
+				Action: nf.SetMark(cfg.ReplyMark()), Why: "send ICMP errors to pods through the tunnel",
+			},
 		}},
 	}
 }

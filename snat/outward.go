@@ -25,10 +25,15 @@ func outwardChains(cfg Config, family inet.Family, vips []tunnel.PolicyRoute) (c
 		if !has {
 			continue
 		}
-		markChain := nf.Chain{Name: "outward-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark{Value: v.Mark, Mask: noMark.Mask}}}}
+		markChain := nf.Chain{
+			Name: "outward-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark{Value: v.Mark, Mask: noMark.Mask}}},
+		}
 		unmarkChain := nf.Chain{Name: "routed-" + v.VIP.String(), Rules: []nf.Rule{{Action: nf.SetMark(noMark)}}}
 		if onlyInterface != "" {
-			unmarkChain.Rules = append(unmarkChain.Rules, nf.Rule{Match: nf.Match{NotOut: onlyInterface}, Count: Strayed, Action: nf.Drop{}, Why: "fail closed: the VIP's route or ip rule is missing"})
+			unmarkChain.Rules = append(unmarkChain.Rules, nf.Rule{
+				Match: nf.Match{NotOut: onlyInterface}, Count: Strayed, Action: nf.Drop{},
+				Why: "fail closed: the VIP's route or ip rule is missing",
+			})
 		}
 		mark.To[v.Mark] = markChain.Name
 		unmark.To[v.Mark] = unmarkChain.Name

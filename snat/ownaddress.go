@@ -32,7 +32,10 @@ func ownAddressRules(cfg Config, plan cluster.Plan, vips []tunnel.PolicyRoute) (
 	}
 	output = []nf.Rule{{Match: nf.Match{Out: "lo", DstSet: vipSet, NotSrcSet: peers}, Action: nf.Goto{Chain: "own-reply"}}}
 	return output, append(chains,
-		nf.Chain{Name: "own-source", Hook: nf.InputNAT, Rules: []nf.Rule{{Match: nf.Match{In: cfg.Tunnel.Device, Zone: cfg.Zone}, Action: toSNAT}}},
+		nf.Chain{
+			Name: "own-source", Hook: nf.InputNAT,
+			Rules: []nf.Rule{{Match: nf.Match{In: cfg.Tunnel.Device, Zone: cfg.Zone}, Action: toSNAT}},
+		},
 		nf.Chain{Name: "own-reply", Rules: []nf.Rule{
 			// The host's own echo requests and tunnel packets to a VIP are no replies.
 			{Match: nf.Match{Ping: nf.Original}, Action: nf.Return{}},

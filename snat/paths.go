@@ -84,7 +84,10 @@ func (b *builder) admit(v tunnel.PolicyRoute, multiVIPRules []nf.Rule) nf.Chain 
 		{Match: nf.Match{ConnMark: &m}, Action: countRoute},
 		// If the connection has any other ct mark, it belongs to another VIP, and the packet is dropped. A UDP entry first gets
 		// the ct mark abandoned, which has it deleted. Otherwise a sender with a fixed source port would never recover.
-		{Match: nf.Match{NotConnMark: &b.noMark, Protocol: b.udp}, Count: Abandoned, Action: nf.SetConnMark(abandoned), Why: "the node has chosen another VIP for the flow"},
+		{
+			Match: nf.Match{NotConnMark: &b.noMark, Protocol: b.udp}, Count: Abandoned,
+			Action: nf.SetConnMark(abandoned), Why: "the node has chosen another VIP for the flow",
+		},
 		{Match: nf.Match{NotConnMark: &b.noMark}, Count: RefusedVIP, Action: nf.Drop{}},
 		// From here on the connection has no ct mark. Only a new one may get one, from the route that the classifier finds.
 		{Match: nf.Match{State: nf.Established}, Count: RefusedInvalid, Action: nf.Drop{}},
@@ -119,8 +122,14 @@ func (b *builder) chooseSource() nf.Chain {
 			nf.Rule{Match: nf.Match{In: b.device, NotOut: b.device}, Action: byConnMark, Why: "the host has chosen another zone"},
 		),
 		[]nf.Rule{
-			{Match: nf.Match{In: b.device, NotOut: b.device, ConnMark: &b.noMark}, Count: unmarkedCounter, Action: nf.Drop{}, Why: "fail closed: the host has erased the fwmark or the ct mark"},
-			{Match: nf.Match{Zone: b.cfg.Zone, In: b.device, NotOut: b.device}, Count: RefusedUnmarked, Action: nf.Drop{}, Why: "fail closed: the host has overwritten the ct mark"},
+			{
+				Match: nf.Match{In: b.device, NotOut: b.device, ConnMark: &b.noMark}, Count: unmarkedCounter,
+				Action: nf.Drop{}, Why: "fail closed: the host has erased the fwmark or the ct mark",
+			},
+			{
+				Match: nf.Match{Zone: b.cfg.Zone, In: b.device, NotOut: b.device}, Count: RefusedUnmarked,
+				Action: nf.Drop{}, Why: "fail closed: the host has overwritten the ct mark",
+			},
 		},
 	)}
 }

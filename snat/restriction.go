@@ -103,11 +103,20 @@ func restrictionChains(cfg Config, plan cluster.Plan, marks map[netip.Addr]uint3
 		// The kernel answers a rejected packet with a reset or an ICMP error. These two chains send that answer to the pod
 		// through the tunnel, by setting replyMark and clearing it after routing.
 		{Name: "rejection-back", Hook: nf.OutputRoute, Rules: []nf.Rule{
-			{Match: nf.Match{Protocol: nf.ICMP(inet.IPv4), DstSet: own.Name}, Action: nf.Return{}, Why: "from the tunnel, this host's address would be a martian source"},
-			{Match: nf.Match{Zone: cfg.Zone, Direction: nf.Reply, Unconfirmed: true, DstSet: podSet}, Action: nf.SetMark(replyMark), Why: "a rejection returns through the tunnel"},
+			{
+				Match: nf.Match{Protocol: nf.ICMP(inet.IPv4), DstSet: own.Name}, Action: nf.Return{},
+				Why: "from the tunnel, this host's address would be a martian source",
+			},
+			{
+				Match:  nf.Match{Zone: cfg.Zone, Direction: nf.Reply, Unconfirmed: true, DstSet: podSet},
+				Action: nf.SetMark(replyMark), Why: "a rejection returns through the tunnel",
+			},
 		}},
 		{Name: "rejection-out", Hook: nf.BeforeQueue, Rules: []nf.Rule{
-			{Match: nf.Match{Mark: &replyMark, Zone: cfg.Zone, Out: device}, Action: nf.SetMark(noMark), Why: "clear the fwmark, which survives decapsulation on the same host"},
+			{
+				Match: nf.Match{Mark: &replyMark, Zone: cfg.Zone, Out: device}, Action: nf.SetMark(noMark),
+				Why: "clear the fwmark, which survives decapsulation on the same host",
+			},
 		}},
 	}, append(sets, own)
 }

@@ -23,7 +23,9 @@ const (
 
 // refuseOtherNodes drops a tunnel packet whose inner source is a known pod, unless it comes from that pod's node or from a
 // relay. Later rules handle other inner sources, and have their own counters.
-var refuseOtherNodes = nf.Rule{Match: nf.Match{NotSenders: senders, InnerSrcSet: innerPods, NotSrcSet: relays}, Count: RefusedNode, Action: nf.Drop{}}
+var refuseOtherNodes = nf.Rule{
+	Match: nf.Match{NotSenders: senders, InnerSrcSet: innerPods, NotSrcSet: relays}, Count: RefusedNode, Action: nf.Drop{},
+}
 
 // sendersOf returns the sets that refuseOtherNodes uses. A pod is paired with all addresses of its node, because the agent's
 // --node-ip may be any of them.
@@ -68,5 +70,7 @@ func sendersOf(cfg Config, plan cluster.Plan) ([]nf.Set, nf.SenderSet) {
 		}
 		slices.SortFunc(pairs.Senders[first:], func(a, b nf.Sender) int { return a.Outer.Compare(b.Outer) })
 	}
-	return []nf.Set{{Name: podSet, Addrs: pods}, {Name: innerPods, Addrs: pods, Inner: true}, {Name: relays, Addrs: cfg.Relays}}, pairs
+	return []nf.Set{{Name: podSet, Addrs: pods}, {Name: innerPods, Addrs: pods, Inner: true}, {
+		Name: relays, Addrs: cfg.Relays,
+	}}, pairs
 }

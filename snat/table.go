@@ -45,7 +45,9 @@ func Table(cfg Config, family inet.Family, plan cluster.Plan, vips []tunnel.Poli
 	t := nf.Table{
 		Name: TableName, Family: family, VIPs: b.tunnelAddrs,
 		Sets: append([]nf.Set{
-			{Name: peers, Addrs: plan.Peers}, {Name: vipSet, Addrs: cluster.SortedAddrs(b.addrs)}, {Name: tunnelAddrSet, Addrs: cluster.SortedAddrs(b.tunnelAddrs)},
+			{Name: peers, Addrs: plan.Peers}, {Name: vipSet, Addrs: cluster.SortedAddrs(b.addrs)}, {
+				Name: tunnelAddrSet, Addrs: cluster.SortedAddrs(b.tunnelAddrs),
+			},
 		}, slices.Concat(senderSets, b.callbackRules.sets, b.blocks.sets, restrictionSets)...),
 		SenderSets:    []nf.SenderSet{senderPairs},
 		Counters:      b.counters(),
@@ -58,7 +60,10 @@ func Table(cfg Config, family inet.Family, plan cluster.Plan, vips []tunnel.Poli
 		// to partners.
 		Chains: slices.Concat(
 			[]nf.Chain{b.outerPacket(), b.innerPacket(), b.input(healthIn), b.output(healthOut, ownAddressOutput), b.forward(), b.chooseSource()},
-			[]nf.Chain{{Name: countRoute.Chain, Rules: []nf.Rule{{Action: b.countByRoute}, {Match: nf.Match{Protocol: b.tcp}, Action: nf.ReportEnd{}}}}},
+			[]nf.Chain{{
+				Name:  countRoute.Chain,
+				Rules: []nf.Rule{{Action: b.countByRoute}, {Match: nf.Match{Protocol: b.tcp}, Action: nf.ReportEnd{}}},
+			}},
 			b.replies(),
 			b.callbackRules.chains, b.agentPortRules.chains, b.blocks.chains, vipChains, ownAddressChains, b.closedPorts.chains,
 			outwardChains(cfg, family, vips), restrictions, bandwidthChains(cfg, plan, b.marks),

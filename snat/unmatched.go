@@ -32,7 +32,10 @@ func unmatchedRulesOf(cfg Config, family inet.Family, blocks cluster.Blocks, vip
 	// packets are no replies to pods, so the first rule clears the fwmark that routes replies into the tunnel.
 	rules := []nf.Rule{
 		{Action: nf.SetMark(noMark)},
-		{Match: nf.Match{Protocol: nf.ICMP(family), State: nf.New}, Count: RefusedUnmatched, Action: nf.Drop{}, Why: "pings are untracked, so this is another request"},
+		{
+			Match: nf.Match{Protocol: nf.ICMP(family), State: nf.New}, Count: RefusedUnmatched,
+			Action: nf.Drop{}, Why: "pings are untracked, so this is another request",
+		},
 		{Match: nf.Match{Protocol: nf.ICMP(family)}, Action: nf.Return{}},
 	}
 	if cfg.HealthPort != 0 {
@@ -40,7 +43,8 @@ func unmatchedRulesOf(cfg Config, family inet.Family, blocks cluster.Blocks, vip
 		// Pods' connections and callbacks pass through the tunnel device. So a DNATed connection in the gateway's conntrack zone
 		// that does not is a health check, which has matched one of the host's DNAT rules.
 		c.forward = []nf.Rule{{
-			Match: nf.Match{Zone: cfg.Zone, DNATed: true, Unconfirmed: true, NotIn: cfg.Tunnel.Device, NotOut: cfg.Tunnel.Device}, Count: RefusedUnmatched, Action: nf.Drop{},
+			Match: nf.Match{Zone: cfg.Zone, DNATed: true, Unconfirmed: true, NotIn: cfg.Tunnel.Device, NotOut: cfg.Tunnel.Device},
+			Count: RefusedUnmatched, Action: nf.Drop{},
 			Why: "the host publishes the health port too",
 		}}
 	}
@@ -48,7 +52,9 @@ func unmatchedRulesOf(cfg Config, family inet.Family, blocks cluster.Blocks, vip
 		to.NotMark = &replyMark
 		to.Zone = cfg.Zone
 		to.NotIn = cfg.Tunnel.Device
-		c.restoreMark = append(c.restoreMark, nf.Rule{Match: to, Action: nf.SetMark(replyMark), Why: "the host has overwritten the fwmark"})
+		c.restoreMark = append(c.restoreMark, nf.Rule{
+			Match: to, Action: nf.SetMark(replyMark), Why: "the host has overwritten the fwmark",
+		})
 	}
 	restoreMark(nf.Match{DstSet: vipSet})
 	for _, v := range vips {

@@ -64,7 +64,8 @@ func resolveAnchor(v VIP, nodeIP netip.Addr, ifaces []Interface) (VIP, error) {
 	case len(found) == 0 && within(nodeIP):
 		return v, errors.New("this host's only address in anchor= is --node-ip, which other traffic uses too: add a second private address")
 	case len(found) == 0:
-		return v, fmt.Errorf("this host has no address in anchor= (it has %s): add the anchor to the uplink", describeInterfaces(ifaces))
+		return v, fmt.Errorf("this host has no address in anchor= (it has %s): add the anchor to the uplink",
+			describeInterfaces(ifaces))
 	}
 	v.Anchor, v.Uplink = found[0], uplink.Name
 	// v.Gateway is the next hop. Unless the option gateway= gives it, it is the first host address of the anchor's subnet.

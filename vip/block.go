@@ -90,11 +90,13 @@ func checkBlocks(vips []VIP) (errs []error) {
 	for i, v := range vips {
 		for j, other := range vips {
 			if j < i && v.Block.Overlaps(other.Block) {
-				errs = append(errs, fmt.Errorf("--vip %q: the block overlaps %s of VIP %s: give each VIP its own addresses", v, other.Block, other.Addr))
+				errs = append(errs, fmt.Errorf("--vip %q: the block overlaps %s of VIP %s: give each VIP its own addresses",
+					v, other.Block, other.Addr))
 			}
 			addrs := append(other.Addrs(), other.Gateway)
 			if k := slices.IndexFunc(addrs, v.Block.Contains); k >= 0 {
-				errs = append(errs, fmt.Errorf("--vip %q: the block contains %s: VIPs, via= and gateway= must be outside all blocks", v, addrs[k]))
+				errs = append(errs, fmt.Errorf("--vip %q: the block contains %s: VIPs, via= and gateway= must be outside all blocks",
+					v, addrs[k]))
 				break
 			}
 		}

@@ -32,7 +32,8 @@ var DefaultCloudTimes = CloudTimes{
 
 // LabCloudTimes are for this project's tests, whose cloud is faster and has no rate limit.
 var LabCloudTimes = CloudTimes{
-	FirstPause: 200 * time.Millisecond, MaxPauseUnsettled: 800 * time.Millisecond, MaxPauseSettled: 6 * time.Second, StandbyPause: 10 * time.Second,
+	FirstPause: 200 * time.Millisecond, MaxPauseUnsettled: 800 * time.Millisecond,
+	MaxPauseSettled: 6 * time.Second, StandbyPause: 10 * time.Second,
 	Settle: 2 * time.Second, GiveUpAfter: 10 * time.Second, ReportFor: 2 * time.Minute, CallInterval: 200 * time.Millisecond,
 }
 

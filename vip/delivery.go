@@ -105,7 +105,8 @@ func NewDelivery(now time.Duration, times CloudTimes, vips int, eligible bool) *
 	times.StandbyPause = max(times.StandbyPause, times.MaxPauseSettled)
 	return &Delivery{
 		times: times, budget: newBudget(now, times.CallInterval, vips),
-		nextVerb: Check, nextDue: now, pause: times.FirstPause, eligible: eligible, failures: map[Verb]failure{}, drainedAt: optionalTime{now, true},
+		nextVerb: Check, nextDue: now, pause: times.FirstPause, eligible: eligible,
+		failures: map[Verb]failure{}, drainedAt: optionalTime{now, true},
 	}
 }
 

@@ -75,7 +75,10 @@ type Service struct {
 
 // New returns a Service with the names that an earlier agent has saved.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, Store: store.New(cfg.Store), firstHostname: make(chan struct{}), clients: map[netip.Addr]*holderapi.Client{}, queueTableMayExist: map[inet.Family]bool{}}
+	s := &Service{
+		cfg: cfg, Store: store.New(cfg.Store), firstHostname: make(chan struct{}),
+		clients: map[netip.Addr]*holderapi.Client{}, queueTableMayExist: map[inet.Family]bool{},
+	}
 	s.bypass.markOf = cfg.MarkOf
 	s.bypass.firstPod = reconcile.NewSignal()
 	s.inspector = inspector.New(s, s.Changed)

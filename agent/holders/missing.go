@@ -30,7 +30,8 @@ func (r *Reporter) MissingAtHolder(ctx context.Context, vip netip.Addr, open []c
 		missing, err = holder.Lacking(retryCtx, asked)
 	}
 	if err != nil && ctx.Err() == nil {
-		r.Log.Warn("connections of a deleted route may hang, because the holder does not tell whether it has them", "vip", vip, "error", err)
+		r.Log.Warn("connections of a deleted route may hang, because the holder does not tell whether it has them",
+			"vip", vip, "error", err)
 	}
 	isMissing := setOf(missing)
 	for i := range open {

@@ -65,7 +65,8 @@ const resolveWithin = time.Minute
 // New returns a Detector that knows what the previous agent's rules have steered.
 func New(cfg Config) *Detector {
 	d := &Detector{
-		cfg: cfg, savedRoutes: map[string]bool{}, newPods: map[netip.Addr]bool{}, verdicts: map[uint64]verdict{}, reports: map[podID]*Report{},
+		cfg: cfg, savedRoutes: map[string]bool{}, newPods: map[netip.Addr]bool{},
+		verdicts: map[uint64]verdict{}, reports: map[podID]*Report{},
 		grace: periods{ofPod: map[netip.Addr]period{}, ofDestination: map[netip.Prefix]period{}},
 		sites: otherSites{newAddrs: map[netip.Addr]bool{}, gained: map[netip.Addr]bool{}, older: map[netip.Addr]map[uint64]bool{}},
 	}

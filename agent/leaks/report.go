@@ -54,8 +54,10 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 	hasNewAdvice := func() bool { return r.exampleID == c.ID && r.advice != advice }
 	if r == nil || hasNewAdvice() || v.last.Sub(r.lastSeen) > verdictLasts {
 		r = &Report{
-			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route.Name, Destination: c.To, Source: c.Source, exampleID: c.ID, advice: advice,
-			Message: fmt.Sprintf("a connection to %s %s had the source %s instead of a VIP of EgressRoute %s: %s", c.To, c.Protocol, c.Source, route.Name, advice),
+			Namespace: pod.namespace, Name: pod.name, UID: pod.uid, Route: route.Name,
+			Destination: c.To, Source: c.Source, exampleID: c.ID, advice: advice,
+			Message: fmt.Sprintf("a connection to %s %s had the source %s instead of a VIP of EgressRoute %s: %s",
+				c.To, c.Protocol, c.Source, route.Name, advice),
 		}
 		d.reports[pod] = r
 	}

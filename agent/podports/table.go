@@ -85,7 +85,8 @@ func tableOf(bindings map[netip.Addr]binding, ports []int, allBut bool) *wire.Tr
 		tx.AddRule(table, chain, "most frames", wire.EtherTypeIs(f), addrSet(f).Lacks(f.Src()), wire.Return)
 		tx.AddRule(table, chain, "", wire.EtherTypeIs(f), claims(f, f.Src()))
 	}
-	tx.AddRule(table, chain, "the node would send the pod's replies to this port", wire.EtherTypeIs(wire.ARP), claims(wire.IPv4, wire.ARP.Src()))
+	tx.AddRule(table, chain, "the node would send the pod's replies to this port",
+		wire.EtherTypeIs(wire.ARP), claims(wire.IPv4, wire.ARP.Src()))
 	// The rules see through one VLAN tag. The node also takes off further tags with the ID 0 (__netif_receive_skb_core).
 	// One rule for each EtherType would crash nft when it lists the table.
 	tagged := wire.EtherType.OneOf(wire.Big16(unix.ETH_P_8021Q), wire.Big16(unix.ETH_P_8021AD))

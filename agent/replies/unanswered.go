@@ -88,7 +88,10 @@ func (u *Flows) noteworthy() bool {
 
 // ICMP counts as a protocol with ports, because conntrack and SNAT use its echo ID as one.
 var (
-	portlessNames      = map[uint8]string{unix.IPPROTO_ESP: "ESP", unix.IPPROTO_AH: "AH", unix.IPPROTO_GRE: "GRE", unix.IPPROTO_IPIP: "IP in IP", unix.IPPROTO_IPV6: "IPv6 in IP"}
+	portlessNames = map[uint8]string{
+		unix.IPPROTO_ESP: "ESP", unix.IPPROTO_AH: "AH", unix.IPPROTO_GRE: "GRE",
+		unix.IPPROTO_IPIP: "IP in IP", unix.IPPROTO_IPV6: "IPv6 in IP",
+	}
 	protocolsWithPorts = []uint8{unix.IPPROTO_TCP, unix.IPPROTO_UDP, unix.IPPROTO_SCTP, unix.IPPROTO_ICMP, unix.IPPROTO_ICMPV6}
 )
 

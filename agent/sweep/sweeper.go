@@ -105,7 +105,9 @@ const answerWithin = 500 * time.Millisecond
 
 // New returns a Sweeper. saved is the plan of the previous agent, whose routes may have been deleted since.
 func New(cfg Config, saved cluster.Plan) *Sweeper {
-	s := &Sweeper{cfg: cfg, change: verdict.Change{MarkOf: cfg.Marks.KnownMark, ResetMark: steer.ResetMark(cfg.Marks.Layout).Value, Routes: &verdict.History{}}}
+	s := &Sweeper{cfg: cfg, change: verdict.Change{
+		MarkOf: cfg.Marks.KnownMark, ResetMark: steer.ResetMark(cfg.Marks.Layout).Value, Routes: &verdict.History{},
+	}}
 	s.change.Routes.RecordPlan(saved, time.Now())
 	s.change.Routes.RecordDeselections(saved)
 	return s

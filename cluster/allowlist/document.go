@@ -51,7 +51,8 @@ func Decode(text []byte) (List, error) {
 		return List{}, fmt.Errorf("not an allowlist: %w", err)
 	}
 	if d.Format != formatVersion {
-		return List{}, fmt.Errorf("the list has format %d, and this version reads format %d: run the same version on both ends", d.Format, formatVersion)
+		return List{}, fmt.Errorf("the list has format %d, and this version reads format %d: run the same version on both ends",
+			d.Format, formatVersion)
 	}
 	if d.Kind != Routes && d.Kind != Nodes {
 		return List{}, fmt.Errorf("unknown kind of list %q: expected routes or nodes", d.Kind)

@@ -40,7 +40,9 @@ func parseIPSet(s Set, text []byte) (SetState, error) {
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimRight(line, "\n")
 		if m := ipsetCreate.FindStringSubmatch(line); m != nil && m[1] == s.KernelName() {
-			state = SetState{Exists: true, Type: m[2] + m[3], Ours: strings.Contains(m[4]+" ", " comment "), Addresses: map[netip.Addr]string{}}
+			state = SetState{
+				Exists: true, Type: m[2] + m[3], Ours: strings.Contains(m[4]+" ", " comment "), Addresses: map[netip.Addr]string{},
+			}
 			continue
 		}
 		m := ipsetAdd.FindStringSubmatch(line)

@@ -84,7 +84,8 @@ func (l List) Only(names []string) (List, error) {
 	if len(missing) == 0 {
 		return l, nil
 	}
-	return l, fmt.Errorf("the list of %s has no %s: correct the name, or stop requesting it", l.Kind, strings.Join(slices.Sorted(maps.Keys(missing)), ", "))
+	return l, fmt.Errorf("the list of %s has no %s: correct the name, or stop requesting it",
+		l.Kind, strings.Join(slices.Sorted(maps.Keys(missing)), ", "))
 }
 
 // Within returns the list with only the addresses inside the ranges, or all addresses if ranges is empty. The error
@@ -110,7 +111,8 @@ func (l List) Within(ranges []netip.Prefix) (List, error) {
 	if len(outside) == 0 {
 		return l, nil
 	}
-	return l, fmt.Errorf("ignored because they are outside the allowed CIDRs: %s: if they are correct, widen --within", strings.Join(outside, ", "))
+	return l, fmt.Errorf("ignored because they are outside the allowed CIDRs: %s: if they are correct, widen --within",
+		strings.Join(outside, ", "))
 }
 
 // CheckNotEmpty returns an error if the list has no address and is not marked Empty.

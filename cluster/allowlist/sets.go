@@ -112,7 +112,8 @@ type Change struct {
 // did not create, unless adopt is true.
 func (s Set) Compare(have SetState, want []Address, adopt bool) (Change, error) {
 	if have.Exists && have.Type != s.kernelType() {
-		return Change{}, fmt.Errorf("%s has type %s, but needs type %s: give another name, or delete the set", s, have.Type, s.kernelType())
+		return Change{}, fmt.Errorf("%s has type %s, but needs type %s: give another name, or delete the set",
+			s, have.Type, s.kernelType())
 	}
 	c := Change{Needed: !have.Exists || len(have.NonAddresses) > 0}
 	unwanted := make(map[netip.Addr]string, len(have.Addresses))

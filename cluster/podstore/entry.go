@@ -37,7 +37,10 @@ func Pack(p *cluster.Pod) *Entry {
 		raw := a.As16()
 		addrs = append(addrs, raw[:]...)
 	}
-	e := &Entry{packed: Key(p.Namespace, p.Name) + p.UID + string(addrs), node: p.Node, labels: p.Labels, hostNetwork: p.HostNetwork, ended: p.Ended, terminating: p.Terminating}
+	e := &Entry{
+		packed: Key(p.Namespace, p.Name) + p.UID + string(addrs), node: p.Node, labels: p.Labels,
+		hostNetwork: p.HostNetwork, ended: p.Ended, terminating: p.Terminating,
+	}
 	e.name = uint32(len(p.Namespace) + 1)
 	e.uid = e.name + uint32(len(p.Name))
 	e.addrs = e.uid + uint32(len(p.UID))

@@ -60,7 +60,8 @@ func nameOf(p *cluster.Pod) string { return p.Namespace + "/" + p.Name }
 func sideOf(s cluster.Snapshot, vips []netip.Addr) *side {
 	plan, problems := cluster.Build(s, vips)
 	d := &side{
-		plans: map[inet.Family]cluster.Plan{inet.IPv4: plan.Of(inet.IPv4), inet.IPv6: plan.Of(inet.IPv6)}, problems: problems, vips: vips,
+		plans:    map[inet.Family]cluster.Plan{inet.IPv4: plan.Of(inet.IPv4), inet.IPv6: plan.Of(inet.IPv6)},
+		problems: problems, vips: vips,
 		pods: make(map[string]pod, len(s.Pods)), exclusive: map[inet.Family][]rule{},
 	}
 	zones := map[string]string{}

@@ -39,7 +39,8 @@ func toInvalidRoute(r cluster.InvalidRoute) invalidRoute {
 
 func (r invalidRoute) restore() cluster.InvalidRoute {
 	return cluster.InvalidRoute{
-		Name: r.Name, NamespaceSelector: r.NamespaceSelector.restore(), PodSelector: r.PodSelector.restore(), Destinations: each(r.Destinations, destination.restore),
+		Name: r.Name, NamespaceSelector: r.NamespaceSelector.restore(),
+		PodSelector: r.PodSelector.restore(), Destinations: each(r.Destinations, destination.restore),
 	}
 }
 
@@ -47,7 +48,10 @@ func podKey(p *cluster.Pod) string { return p.Namespace + "/" + p.Name }
 
 // withAppendix appends the appendix of s, unless it is empty, to body, the encoded first value.
 func withAppendix(body []byte, s cluster.Snapshot) ([]byte, error) {
-	a := appendix{Limits: map[string]limits{}, MisspeltKeys: map[string]string{}, ServiceRanges: s.ServiceRanges, Invalid: each(s.Invalid, toInvalidRoute)}
+	a := appendix{
+		Limits: map[string]limits{}, MisspeltKeys: map[string]string{},
+		ServiceRanges: s.ServiceRanges, Invalid: each(s.Invalid, toInvalidRoute),
+	}
 	for _, r := range s.Routes {
 		if r.Limits != (cluster.Limits{}) {
 			a.Limits[r.Name] = limits(r.Limits)

@@ -63,7 +63,8 @@ func (l *listFlags) resolve(f *pflag.FlagSet, program string, log *slog.Logger) 
 	}
 	var errs []error
 	if len(wrong) > 0 && l.nodes {
-		errs = append(errs, fmt.Errorf("%s: not with --nodes, which reads from the API server: remove one of the two", strings.Join(wrong, ", ")))
+		errs = append(errs, fmt.Errorf("%s: not with --nodes, which reads from the API server: remove one of the two",
+			strings.Join(wrong, ", ")))
 	} else if len(wrong) > 0 {
 		errs = append(errs, fmt.Errorf("%s: only with --nodes", strings.Join(wrong, ", ")))
 	}

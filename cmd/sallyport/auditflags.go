@@ -72,7 +72,9 @@ func (a *auditFlags) config(name, stateDir string) (*recorder.Config, error) {
 	}
 	// CheckpointDir is where the journal keeps its checkpoint if the log goes only to the standard output.
 	c := &recorder.Config{
-		Config:     journal.Config{Path: path, KeepBytes: keep.Value(), KeepFor: a.keepFor, Gateway: name, CheckpointDir: filepath.Dir(defaultPath)},
+		Config: journal.Config{
+			Path: path, KeepBytes: keep.Value(), KeepFor: a.keepFor, Gateway: name, CheckpointDir: filepath.Dir(defaultPath),
+		},
 		AlsoStdout: path != journal.Stdout && slices.Contains(a.logs, journal.Stdout), Starts: a.starts, Queue: a.queue,
 	}
 	if err == nil {

@@ -61,7 +61,8 @@ func (s *auditSearch) coverage() auditCoverage {
 		q.To = s.now
 	}
 	a := auditCoverage{
-		Holders: append([]audit.Record{}, h.HoldersAt(q.VIP, q.To)...), Lost: []audit.Record{}, Looked: append([]journal.FileStats{}, s.reading.FileStats...),
+		Holders: append([]audit.Record{}, h.HoldersAt(q.VIP, q.To)...),
+		Lost:    []audit.Record{}, Looked: append([]journal.FileStats{}, s.reading.FileStats...),
 		Gaps: h.Gaps(q.VIP, q.From, q.To), LaterGaps: []audit.Gap{},
 	}
 	if s.now.After(q.To) {

@@ -187,7 +187,8 @@ func printGaps(w io.Writer, a auditCoverage) {
 	}
 	list("The answer is incomplete. Connections that ended in these gaps may be missing:", a.Gaps)
 	if len(a.Gaps) == 0 {
-		list(fmt.Sprintf("A long connection is missing if it ended in a gap after the range (%d in all):", len(a.LaterGaps)), a.LaterGaps[:min(len(a.LaterGaps), maxLaterGaps)])
+		heading := fmt.Sprintf("A long connection is missing if it ended in a gap after the range (%d in all):", len(a.LaterGaps))
+		list(heading, a.LaterGaps[:min(len(a.LaterGaps), maxLaterGaps)])
 	}
 	if a.Recent != nil {
 		printWrapped(w, "The answer may be incomplete from %s on: an open connection is found once it is a minute old.",

@@ -90,7 +90,9 @@ func (c *clusterStatusFlags) run(cmd *cobra.Command, output string) error {
 func printOverview(w io.Writer, o survey.Overview, pods bool, now time.Time) error {
 	printReady(w, "gateways", o.Gateways, o.ExpectedGateways)
 	printReady(w, "agents", o.Agents, o.ExpectedAgents)
-	top := statusSummary{faults: clusterProblems(o), notes: o.Notes, okText: "No problems.", holders: map[netip.Addr]string{}, ofCluster: true}
+	top := statusSummary{
+		faults: clusterProblems(o), notes: o.Notes, okText: "No problems.", holders: map[netip.Addr]string{}, ofCluster: true,
+	}
 	for _, v := range o.VIPs {
 		top.holders[v.VIP] = v.Holder
 		top.blocks = summary.AppendBlock(top.blocks, v.Block, v.VIP, v.Holder, v.BlockUsed)

@@ -33,7 +33,8 @@ func printLastFailover(w io.Writer, programs []status.Status, now time.Time) {
 		}
 	}
 	if f := last.Failover; f != nil {
-		safePrintf(w, "Last failover: VIP %s from %s to %s, %v ago, in %.0f ms (%s)\n", last.Addr, f.From, f.To, now.Sub(f.At).Round(time.Second), f.Seconds*1000, f.Reason)
+		safePrintf(w, "Last failover: VIP %s from %s to %s, %v ago, in %.0f ms (%s)\n",
+			last.Addr, f.From, f.To, now.Sub(f.At).Round(time.Second), f.Seconds*1000, f.Reason)
 	} else if hasGateway {
 		safePrintf(w, "Last failover: none seen in %v of uptime\n", longestUptime.Round(time.Second))
 	}

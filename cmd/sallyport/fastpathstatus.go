@@ -34,7 +34,8 @@ func printFastPath(w io.Writer, programs []status.Status) {
 	case len(programs) == 1:
 		safePrintf(w, "Fast path: on, for %.0f%% of the packets\n", shares[0])
 	default:
-		safePrintf(w, "Fast path: on in %d of %d gateways and agents, for %.0f to %.0f%% of their packets\n", len(shares), len(programs), slices.Min(shares), slices.Max(shares))
+		safePrintf(w, "Fast path: on in %d of %d gateways and agents, for %.0f to %.0f%% of their packets\n",
+			len(shares), len(programs), slices.Min(shares), slices.Max(shares))
 	}
 	for _, why := range slices.Sorted(maps.Keys(excluded)) {
 		safePrintf(w, "  excludes %s: %s\n", abbreviate(slices.Compact(slices.Sorted(slices.Values(excluded[why])))), why)

@@ -44,7 +44,8 @@ packets were queued. If the VIP does not move, it prints the cause and exits wit
 			if err := control.send(cmd, holder, url.Values{"vip": {addr.String()}, "to": {to}}, &result); err != nil {
 				return err
 			}
-			safePrintf(cmd.OutOrStdout(), "%s: from %s to %s, packets waited %.1f ms\n", result.VIP, result.From, result.To, result.Milliseconds)
+			safePrintf(cmd.OutOrStdout(), "%s: from %s to %s, packets waited %.1f ms\n",
+				result.VIP, result.From, result.To, result.Milliseconds)
 			if result.Uneven {
 				safePrintf(cmd.OutOrStdout(), "%s now holds more than its share, or a VIP that prefers another node, so spreading will move a VIP away from it. "+
 					"To keep VIPs in place, run the gateways with --spread=false.\n", result.To)

@@ -67,7 +67,8 @@ func (p *resolvedProxy) run(stop context.Context) error {
 	g.Go(func() error { return p.view.Run(ctx) })
 	g.Go(func() error {
 		return hostserver.ServeOnly(ctx, "--http", p.http, map[string]http.Handler{
-			"GET /healthz": healthEndpoint(p.server.Stuck), "GET /readyz": healthEndpoint(p.ready), "GET /status": http.HandlerFunc(p.serveStatus),
+			"GET /healthz": healthEndpoint(p.server.Stuck), "GET /readyz": healthEndpoint(p.ready),
+			"GET /status":  http.HandlerFunc(p.serveStatus),
 			"GET /metrics": promhttp.HandlerFor(registry, promhttp.HandlerOpts{MaxRequestsInFlight: 8}),
 		}, p.log)
 	})
@@ -106,7 +107,9 @@ func (p *resolvedProxy) serveStatus(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	node, _ := os.Hostname()
-	_ = json.NewEncoder(w).Encode(status.Status{Program: "proxy", Node: node, Version: version(), Live: p.view.Live(), Problems: p.server.Problems()})
+	_ = json.NewEncoder(w).Encode(status.Status{
+		Program: "proxy", Node: node, Version: version(), Live: p.view.Live(), Problems: p.server.Problems(),
+	})
 }
 
 func healthEndpoint(check func() error) http.HandlerFunc {

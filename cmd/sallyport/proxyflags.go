@@ -105,7 +105,9 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 	routeView.view = view.NewView(source, p.stateDir, "proxy", routeView.changed, log)
 	cfg.Allowed = routeView.get
 	routeView.server = server.New(cfg)
-	return &resolvedProxy{server: routeView.server, view: routeView.view, allowed: routeView.get, http: p.http, listeners: listeners, log: log}, nil
+	return &resolvedProxy{
+		server: routeView.server, view: routeView.view, allowed: routeView.get, http: p.http, listeners: listeners, log: log,
+	}, nil
 }
 
 // readSecrets loads the users and the TLS certificate into cfg.
@@ -158,7 +160,8 @@ func (p *proxyFlags) listeners() (map[string]*proxy.Target, error) {
 		}
 		address := net.JoinHostPort(host, port)
 		if _, taken := listeners[address]; taken {
-			errs = append(errs, fmt.Errorf("--forward %s: port %s is used by another --forward or by --listen: give it a port of its own", forward, port))
+			errs = append(errs, fmt.Errorf("--forward %s: port %s is used by another --forward or by --listen: give it a port of its own",
+				forward, port))
 		}
 		listeners[address] = &target
 	}

@@ -28,7 +28,8 @@ func (s *segmentPortFlag) register(f *pflag.FlagSet) {
 func (s *segmentPortFlag) check(c nodeConfig, taken ...uint16) error {
 	hasRoutedVIP := slices.ContainsFunc(c.vips, func(v vip.VIP) bool { return v.Routed })
 	if hasRoutedVIP && slices.Contains(append(taken, 0, c.tunnel.Port), s.port) {
-		return fmt.Errorf("--segment-port %d: give a UDP port that neither the tunnel nor gossip uses, normally %d", s.port, segment.DefaultPort)
+		return fmt.Errorf("--segment-port %d: give a UDP port that neither the tunnel nor gossip uses, normally %d",
+			s.port, segment.DefaultPort)
 	}
 	return nil
 }

@@ -22,7 +22,8 @@ func SyncMap[K, V comparable](m *ebpf.Map, want map[K]V, what string) (changed b
 		}
 		changed = changed || is
 		if err := m.Put(k, v); err != nil {
-			return changed, fmt.Errorf("put one of %d %s into their BPF map, which has room for %d: %w", len(want), what, m.MaxEntries(), err)
+			return changed, fmt.Errorf("put one of %d %s into their BPF map, which has room for %d: %w",
+				len(want), what, m.MaxEntries(), err)
 		}
 	}
 	for k := range have {

@@ -62,7 +62,9 @@ func readTableUsage() tableUsage {
 	if text, err := os.ReadFile("/sys/kernel/slab/nf_conntrack/objects"); err == nil {
 		_, _ = fmt.Sscan(string(text), &allocated)
 	}
-	return tableUsage{ownEntries: ownEntries, free: most - ownEntries, all: max(ownEntries, allocated), realTime: priority.InRealTime()}
+	return tableUsage{
+		ownEntries: ownEntries, free: most - ownEntries, all: max(ownEntries, allocated), realTime: priority.InRealTime(),
+	}
 }
 
 // walks plans how to read the entries that f selects. f.Sources must be sorted. The result is one walk or several, and no entry

@@ -46,12 +46,17 @@ func (c Config) AddTo(t *nf.Table) {
 		drop(m, "only root may use the tunnel")
 	}
 	if c.HolderAPIPort != 0 {
-		rules = append(rules, nf.Rule{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}, Why: "SNAT may give a client any port"})
+		rules = append(rules, nf.Rule{
+			Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}, Why: "SNAT may give a client any port",
+		})
 		drop(nf.Match{Protocol: tcp, DstPort: c.HolderAPIPort, DstSet: holders}, "only root may ask the holder")
 	}
 	t.Sets = append(t.Sets, nf.Set{Name: holders, Addrs: cluster.SortedAddrs(slices.Clone(t.VIPs))})
 	t.Chains = append(t.Chains,
-		nf.Chain{Name: "root-only", Hook: nf.OutputLast, Rules: []nf.Rule{{Match: nf.Match{Unprivileged: true}, Action: nf.Goto{Chain: chain}}}},
+		nf.Chain{
+			Name: "root-only", Hook: nf.OutputLast,
+			Rules: []nf.Rule{{Match: nf.Match{Unprivileged: true}, Action: nf.Goto{Chain: chain}}},
+		},
 		nf.Chain{Name: chain, Rules: rules},
 	)
 }

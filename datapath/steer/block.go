@@ -29,7 +29,12 @@ func AddBlockProbes(t *nf.Table, blocks cluster.Blocks) {
 		// The chain PoolProbe gets the gateways' tunnelled pings, and drops those from a node's address (nodeSet). The new rule
 		// comes before that drop and lets the echo request (nf.Original) pass, so the kernel answers it.
 		pings := &t.Chains[find(PoolProbe)]
-		pings.Rules = slices.Insert(pings.Rules, 0, nf.Rule{Match: nf.Match{SrcSet: nodeSet, Ping: nf.Original, PingSequence: id}, Action: nf.Goto{Chain: BlockProbe(id)}})
-		t.Chains = append(t.Chains, nf.Chain{Name: BlockProbe(id), Rules: []nf.Rule{{Action: nf.Return{}, Why: "this agent knows the block " + blocks[vip].String()}}})
+		pings.Rules = slices.Insert(pings.Rules, 0, nf.Rule{
+			Match: nf.Match{SrcSet: nodeSet, Ping: nf.Original, PingSequence: id}, Action: nf.Goto{Chain: BlockProbe(id)},
+		})
+		t.Chains = append(t.Chains, nf.Chain{
+			Name:  BlockProbe(id),
+			Rules: []nf.Rule{{Action: nf.Return{}, Why: "this agent knows the block " + blocks[vip].String()}},
+		})
 	}
 }

@@ -211,7 +211,10 @@ func AddInlets(t *nf.Table, cfg tunnel.Config) {
 	for i := range t.Chains {
 		switch c := &t.Chains[i]; {
 		case strings.HasPrefix(c.Name, toVIPPrefix): // a chain that marks a packet for a VIP
-			c.Rules = slices.Insert(c.Rules, 0, nf.Rule{Match: nf.Match{Mark: &toProxy}, Count: Proxied, Action: nf.Drop{}, Why: "Cilium's L7 proxy would connect from the node's IP"})
+			c.Rules = slices.Insert(c.Rules, 0, nf.Rule{
+				Match: nf.Match{Mark: &toProxy}, Count: Proxied, Action: nf.Drop{},
+				Why: "Cilium's L7 proxy would connect from the node's IP",
+			})
 		case c.Name == hairpinSource: // the chain that masquerades hairpin connections
 			// The chain's rule masquerades only connections to endpoints on this node. Add a copy for all endpoints.
 			rule := c.Rules[0]

@@ -22,7 +22,9 @@ const (
 // routed them to the tunnel device. So it drops nothing while the main table exists.
 func (n Node) Guard() nf.Table {
 	b := newBuilder(n)
-	missed := nf.Chain{Name: MissedTunnel, Rules: []nf.Rule{{Count: MissedTunnel, Action: nf.Drop{}, Why: "the steering rules are missing"}}}
+	missed := nf.Chain{
+		Name: MissedTunnel, Rules: []nf.Rule{{Count: MissedTunnel, Action: nf.Drop{}, Why: "the steering rules are missing"}},
+	}
 	callbacks := b.receiveCallbacks()
 	steered := &nf.MaskedValues{Mask: b.noMark.Mask, Values: b.Marked.Values}
 
@@ -61,7 +63,9 @@ func (n Node) Fallback() nf.Table {
 		{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},
 		{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 	}, b.exemptLocalDestinations(nf.Return{})...)
-	refused := nf.Chain{Name: "refused", Rules: []nf.Rule{{Count: NoVIPInFamily, Action: nf.Reject{}, Why: "the steering rules were refused"}}}
+	refused := nf.Chain{
+		Name: "refused", Rules: []nf.Rule{{Count: NoVIPInFamily, Action: nf.Reject{}, Why: "the steering rules were refused"}},
+	}
 	t := b.closed(FallbackName, rules, refused)
 	t.Sets = append(t.Sets, b.nodeSets()...) // for CheckSources
 	return t

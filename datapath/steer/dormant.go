@@ -32,7 +32,9 @@ func MakeDormant(t *nf.Table, device string) {
 		}
 		atPorts = append(atPorts, r)
 	}
-	atPorts = append(atPorts, nf.Rule{Match: nf.Match{DstLocal: true}, Action: nf.Return{}, Why: "the rest is for forwarded packets"})
+	atPorts = append(atPorts, nf.Rule{
+		Match: nf.Match{DstLocal: true}, Action: nf.Return{}, Why: "the rest is for forwarded packets",
+	})
 	for _, r := range t.Chains[forward].Rules {
 		if r.Count == UnknownSender {
 			atPorts = append(atPorts, r)

@@ -30,7 +30,10 @@ func AddHairpin(t *nf.Table, cfg tunnel.Config, h cluster.Hairpin) {
 	t.Chains = append(t.Chains,
 		// Match only packets without Sallyport's fwmark bits. A packet that has them belongs to a gateway on this host.
 		nf.Chain{Name: "hairpin", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
-			{Match: nf.Match{Mark: &nf.Masked{Mask: cfg.Marks.Mask}, NotIn: cfg.Device, DstSet: vips}, Action: nf.Goto{Chain: "hairpin-call"}},
+			{
+				Match:  nf.Match{Mark: &nf.Masked{Mask: cfg.Marks.Mask}, NotIn: cfg.Device, DstSet: vips},
+				Action: nf.Goto{Chain: "hairpin-call"},
+			},
 		}},
 		nf.Chain{Name: "hairpin-call", Rules: []nf.Rule{{Action: nf.Classify{By: callers, To: map[uint32]string{1: allowed}}}}},
 		nf.Chain{Name: allowed, Rules: []nf.Rule{

@@ -16,7 +16,8 @@ func CloseHolderAPIPort(t *nf.Table, port uint16) {
 	forward := &t.Chains[slices.IndexFunc(t.Chains, func(c nf.Chain) bool { return c.Name == forwardChain })]
 	// Insert the rule after the chain's first rule, which drops forged tunnel packets, and before those that let packets pass.
 	forward.Rules = slices.Insert(forward.Rules, 1, nf.Rule{
-		Match: nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: port, DstSet: vips, NotSrcSet: nodeSet}, Count: UnknownSender, Action: nf.Drop{},
+		Match: nf.Match{Protocol: nf.Protocols{"tcp"}, DstPort: port, DstSet: vips, NotSrcSet: nodeSet},
+		Count: UnknownSender, Action: nf.Drop{},
 		Why: "a pod's query would look like the node's after masquerading",
 	})
 }

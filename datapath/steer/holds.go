@@ -106,7 +106,9 @@ func (b *builder) addVerdict(t *nf.Table, h cluster.Hold) {
 
 func (b *builder) spareDNSAndAPI() []nf.Rule {
 	// The agent cannot know all resolvers: a pod may have its own, and the DNS pods may be outside the known pod CIDRs.
-	rules := []nf.Rule{{Match: nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, DstPort: dnsPort}, Action: nf.Return{}, Why: "DNS stays reachable"}}
+	rules := []nf.Rule{{
+		Match: nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, DstPort: dnsPort}, Action: nf.Return{}, Why: "DNS stays reachable",
+	}}
 	for _, server := range b.APIServers {
 		if b.Family.Has(server.Addr()) {
 			to := nf.Match{Dst: server.Addr(), Protocol: b.tcp, DstPort: server.Port()}

@@ -54,8 +54,14 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 	// do enter it. They pass, because they have a VIP's ct mark.
 	c.inner = nf.Chain{Name: "from-tunnel", Rules: []nf.Rule{
 		// If a route's VIP is an address of this host, the tunnel leads back here. No gateway SNATs such a packet.
-		{Match: nf.Match{HostZone: true, OriginalSrcSet: senderSet}, Count: NoConnection, Action: nf.Drop{}, Why: "fail closed: a pod's own packet has come back"},
-		{Match: nf.Match{State: nf.Established, NotConnMark: &b.noMark}, Action: nf.Return{}, Why: "a shortcut: no later rule of this chain matches"},
+		{
+			Match: nf.Match{HostZone: true, OriginalSrcSet: senderSet}, Count: NoConnection,
+			Action: nf.Drop{}, Why: "fail closed: a pod's own packet has come back",
+		},
+		{
+			Match:  nf.Match{State: nf.Established, NotConnMark: &b.noMark},
+			Action: nf.Return{}, Why: "a shortcut: no later rule of this chain matches",
+		},
 		// Without a ct mark, the connection is unknown. A ping to this host may be a gateway's probe. Anything else is dropped.
 		{Match: nf.Match{ConnMark: &b.noMark, Protocol: b.icmp, DstLocal: true}, Action: nf.Goto{Chain: PoolProbe}},
 		{Match: nf.Match{ConnMark: &b.noMark}, Count: NoConnection, Action: nf.Drop{}},
@@ -72,7 +78,10 @@ func (b *builder) receiveFromTunnel() (c receiveChains) {
 	//     agents lack this chain, and drop it.
 	//   - Any other ping is dropped. The silence shows that the node has an agent.
 	c.poolProbe = nf.Chain{Name: PoolProbe, Rules: []nf.Rule{
-		{Match: nf.Match{SrcSet: tunnelEndSet, NotSrcSet: nodeSet}, Action: nf.Return{}, Why: "a ping from a VIP: the holder's probe for pool support on this node"},
+		{
+			Match: nf.Match{SrcSet: tunnelEndSet, NotSrcSet: nodeSet}, Action: nf.Return{},
+			Why: "a ping from a VIP: the holder's probe for pool support on this node",
+		},
 		{Action: nf.Drop{}, Why: "a gateway's probe for an agent on this node"},
 	}}
 	return c
@@ -100,7 +109,9 @@ func (b *builder) receiveCallbacks() (c callbackChains) {
 	c.newCall = nf.Chain{Name: "new-call", Rules: slices.Concat(
 		[]nf.Rule{{Match: nf.Match{DNATed: true}, Count: NoConnection, Action: nf.Drop{}, Why: "the replies would miss the tunnel"}},
 		toCallee,
-		[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "called"}}, {Count: NoConnection, Action: nf.Drop{}, Why: "no known pod"}},
+		[]nf.Rule{{Match: nf.Match{DstLocal: true}, Action: nf.Goto{Chain: "called"}}, {
+			Count: NoConnection, Action: nf.Drop{}, Why: "no known pod",
+		}},
 	)}
 	c.called = nf.Chain{Name: "called"}
 	if len(b.VIPs) > 0 {
@@ -110,14 +121,22 @@ func (b *builder) receiveCallbacks() (c callbackChains) {
 			{Match: nf.Match{Protocol: b.udp}, Action: pin, Why: "a caller with a fixed port may have moved to this VIP"},
 		}
 	}
-	c.called.Rules = append(c.called.Rules, nf.Rule{Action: nf.SetMark(b.noMark), Why: "the fwmark has identified the VIP and is no longer needed"})
+	c.called.Rules = append(c.called.Rules, nf.Rule{
+		Action: nf.SetMark(b.noMark), Why: "the fwmark has identified the VIP and is no longer needed",
+	})
 	c.keepDestination = nf.Chain{Name: "keep-called", Hook: nf.PreroutingNAT, Rules: []nf.Rule{
-		{Match: nf.Match{In: b.Tunnel.Device, NotMark: &b.noMark, HostZone: true}, Action: nf.KeepDestination{}, Why: "a callback: later NAT chains may erase the fwmark that names its VIP"},
+		{
+			Match: nf.Match{In: b.Tunnel.Device, NotMark: &b.noMark, HostZone: true}, Action: nf.KeepDestination{},
+			Why: "a callback: later NAT chains may erase the fwmark that names its VIP",
+		},
 	}}
 	// The chain "any-reply" gets the replies that have no fwmark. It picks out those that may answer a callback: they have a ct
 	// mark, and do not come from the tunnel. It leaves all other replies alone.
 	c.anyReply = nf.Chain{Name: "any-reply", Rules: []nf.Rule{
-		{Match: nf.Match{NotIn: b.Tunnel.Device, NotConnMark: &b.noMark}, Action: nf.Goto{Chain: "marked-reply"}, Why: "maybe a pod's reply to a callback"},
+		{
+			Match:  nf.Match{NotIn: b.Tunnel.Device, NotConnMark: &b.noMark},
+			Action: nf.Goto{Chain: "marked-reply"}, Why: "maybe a pod's reply to a callback",
+		},
 	}}
 	c.markedReply = nf.Chain{Name: "marked-reply", Rules: append([]nf.Rule{
 		{Match: nf.Match{DNATed: true}, Action: nf.Return{}, Why: "a port that this host publishes"},

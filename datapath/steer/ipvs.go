@@ -26,7 +26,10 @@ func (b *builder) addIPVS(t *nf.Table) {
 			{Match: nf.Match{Direction: nf.Reply}, Action: nf.Return{}},
 			// Let a connection pass that already has the ct mark of a VIP. Other software may set the same bits, so the mark
 			// counts only for the pods that a route selects or has selected (senderSet).
-			{Match: nf.Match{SrcSet: senderSet, ConnMarkIn: &nf.MaskedValues{Mask: b.noMark.Mask, Values: b.Marked.Values}}, Action: nf.Return{}},
+			{
+				Match:  nf.Match{SrcSet: senderSet, ConnMarkIn: &nf.MaskedValues{Mask: b.noMark.Mask, Values: b.Marked.Values}},
+				Action: nf.Return{},
+			},
 			{Action: nf.Classify{By: fromIPVS, To: map[uint32]string{cluster.Matched: ByIPVS}}},
 			{Match: nf.Match{State: nf.Established}, Action: nf.Return{}},
 			// No match on DNATed follows, because IPVS does not use netfilter's NAT.

@@ -50,7 +50,10 @@ type Responses struct {
 // The mark does not touch the bits of tunnel.CiliumMagicMask, because Cilium recognises the responses of its DNS proxy by those.
 func (r Responses) Queue(number uint16) nf.Queue {
 	marks := r.Tunnel.Marks
-	return nf.Queue{Number: number, Mark: nf.Masked{Value: marks.Value(marks.ReplySlot()), Mask: marks.SlotBits()}, SrcPort: dnsPort, NotOut: r.Tunnel.Device}
+	return nf.Queue{
+		Number: number, Mark: nf.Masked{Value: marks.Value(marks.ReplySlot()), Mask: marks.SlotBits()},
+		SrcPort: dnsPort, NotOut: r.Tunnel.Device,
+	}
 }
 
 // AddTo adds the rules to the agent's table. It adds none unless a route has a hostname. unknownPods has the CIDRs in which
@@ -62,7 +65,9 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 	}
 	tcp, udp := nf.Protocols{"tcp"}, nf.Protocols{"udp"}
 	mark := r.Queue(0).Mark // the mark does not depend on the queue's number
-	response := nf.Match{Protocol: nf.Protocols{"tcp", "udp"}, SrcPorts: nf.Ports{First: dnsPort, Last: dnsPort}, NotOut: r.Tunnel.Device}
+	response := nf.Match{
+		Protocol: nf.Protocols{"tcp", "udp"}, SrcPorts: nf.Ports{First: dnsPort, Last: dnsPort}, NotOut: r.Tunnel.Device,
+	}
 	marked := response
 	marked.Mark = &mark
 
@@ -77,15 +82,22 @@ func (r Responses) AddTo(t *nf.Table, plan cluster.Plan, unknownPods cluster.Unk
 		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{Out: uplink}, Action: nf.Return{}})
 	}
 	for _, pods := range unknownPods.Ranges {
-		toPod.Rules = append(toPod.Rules, nf.Rule{Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet"})
+		toPod.Rules = append(toPod.Rules, nf.Rule{
+			Match: nf.Match{DstNet: pods}, Action: nf.SetMark(mark), Why: "a pod that the agent does not know yet",
+		})
 	}
 	pods := ofFamily(t.Family, r.Pods)
 	wildcards := slices.DeleteFunc(slices.Clone(hosts), isExact)
 	t.Sets = append(t.Sets, nf.Set{Name: dnsPodSet, Addrs: pods})
 	t.Counters = append(t.Counters, Uninspected)
 	t.Chains = append(t.Chains,
-		nf.Chain{Name: "dns-before-queue", Hook: nf.BeforeQueue, Rules: []nf.Rule{{Match: response, Action: nf.Goto{Chain: toPod.Name}}}},
-		nf.Chain{Name: "dns-after-queue", Hook: nf.AfterQueue, Rules: []nf.Rule{{Match: marked, Action: nf.Goto{Chain: "dns-uninspected"}}}},
+		nf.Chain{
+			Name: "dns-before-queue", Hook: nf.BeforeQueue, Rules: []nf.Rule{{Match: response, Action: nf.Goto{Chain: toPod.Name}}},
+		},
+		nf.Chain{
+			Name: "dns-after-queue", Hook: nf.AfterQueue,
+			Rules: []nf.Rule{{Match: marked, Action: nf.Goto{Chain: "dns-uninspected"}}},
+		},
 		toPod,
 		nf.Chain{Name: "dns-uninspected", Rules: []nf.Rule{
 			{Action: nf.SetMark{Mask: mark.Mask}}, // clears the mark
@@ -158,7 +170,9 @@ func dropResponses(hosts []string) (rules []nf.Rule) {
 	for _, host := range hosts {
 		domain, first, last := cluster.DomainOffsets(host)
 		for offset := first; offset <= last; offset++ {
-			rules = append(rules, nf.Rule{Match: nf.Match{DNSQuery: &nf.QueryName{Name: domain, At: questionAt + offset}}, Count: Uninspected, Action: nf.Drop{}})
+			rules = append(rules, nf.Rule{
+				Match: nf.Match{DNSQuery: &nf.QueryName{Name: domain, At: questionAt + offset}}, Count: Uninspected, Action: nf.Drop{},
+			})
 		}
 	}
 	return rules

@@ -67,8 +67,10 @@ type builder struct {
 func newBuilder(n Node) *builder {
 	n.Marked = n.Marked.With(n.Tunnel.Marks, n.Plan, n.VIPs)
 	b := &builder{
-		Node: n, noMark: nf.Masked{Mask: n.Tunnel.Marks.Mask}, tcp: nf.Protocols{"tcp"}, udp: nf.Protocols{"udp"}, icmp: nf.ICMP(n.Family),
-		markOfVIP: map[netip.Addr]uint32{}, chainForNew: map[uint32]string{}, chainForPinned: map[uint32]string{}, chainForCallback: map[uint32]string{}, chainByOuterSource: nf.GotoBySource{},
+		Node: n, noMark: nf.Masked{Mask: n.Tunnel.Marks.Mask},
+		tcp: nf.Protocols{"tcp"}, udp: nf.Protocols{"udp"}, icmp: nf.ICMP(n.Family),
+		markOfVIP: map[netip.Addr]uint32{}, chainForNew: map[uint32]string{}, chainForPinned: map[uint32]string{},
+		chainForCallback: map[uint32]string{}, chainByOuterSource: nf.GotoBySource{},
 	}
 	for _, v := range n.VIPs {
 		vip := v.VIP.String()

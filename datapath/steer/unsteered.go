@@ -71,7 +71,9 @@ func (b *builder) addJudge(t *nf.Table, routeLookup nf.Classify) {
 	)
 	if failOpen := b.failOpenClassifier(); len(failOpen.Sources) > 0 {
 		t.Classifiers = append(t.Classifiers, failOpen)
-		judge = append(judge, nf.Rule{Action: nf.Classify{By: failOpenName, To: map[uint32]string{failsOpen: sparedChain, failsClosed: endedChain}}})
+		judge = append(judge, nf.Rule{Action: nf.Classify{
+			By: failOpenName, To: map[uint32]string{failsOpen: sparedChain, failsClosed: endedChain},
+		}})
 	}
 	t.Chains = append(t.Chains,
 		nf.Chain{Name: unsteeredChain, Rules: []nf.Rule{{Action: routeLookup}}},
@@ -79,7 +81,10 @@ func (b *builder) addJudge(t *nf.Table, routeLookup nf.Classify) {
 		nf.Chain{Name: graceName, Rules: grace},
 		nf.Chain{Name: sparedChain, Rules: []nf.Rule{{Action: nf.Accept{}}}},
 		nf.Chain{Name: endedChain, Rules: []nf.Rule{
-			{Match: nf.Match{Protocol: b.tcp}, Count: Bypassed, Action: nf.Reset{}, Why: "the connection has bypassed the VIP: make the pod reconnect"},
+			{
+				Match: nf.Match{Protocol: b.tcp}, Count: Bypassed, Action: nf.Reset{},
+				Why: "the connection has bypassed the VIP: make the pod reconnect",
+			},
 		}},
 	)
 	b.judgeInPool(t)

@@ -56,8 +56,14 @@ func (c Config) Outward(family inet.Family, policyRoutes []PolicyRoute) Plan {
 		p.Rules = append(p.Rules,
 			Rule{Family: family, Table: table, Priority: lookUpPriority, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask},
 			Rule{Family: family, Table: table, Priority: lookUpPriority, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit},
-			Rule{Family: family, Table: table, Priority: lookUpPriority + 1, InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Goto: afterAllRules},
-			Rule{Family: family, Table: table, Priority: lookUpPriority + 1, InDevice: "lo", Value: w.Mark | bit, Mask: c.Marks.Mask | bit, Goto: afterAllRules},
+			Rule{
+				Family: family, Table: table, Priority: lookUpPriority + 1,
+				InDevice: c.Device, Value: w.Mark, Mask: c.Marks.Mask, Goto: afterAllRules,
+			},
+			Rule{
+				Family: family, Table: table, Priority: lookUpPriority + 1, InDevice: "lo",
+				Value: w.Mark | bit, Mask: c.Marks.Mask | bit, Goto: afterAllRules,
+			},
 		)
 	}
 	return p

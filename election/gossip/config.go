@@ -112,7 +112,8 @@ func (c Config) Validate() error {
 		}
 	}
 	if d := c.withDefaults(); d.ProbeTimeout >= d.ProbeInterval {
-		errs = append(errs, fmt.Errorf("gossip probe timeout %s: must be shorter than the probe interval, %s", d.ProbeTimeout, d.ProbeInterval))
+		errs = append(errs, fmt.Errorf("gossip probe timeout %s: must be shorter than the probe interval, %s",
+			d.ProbeTimeout, d.ProbeInterval))
 	}
 	if c.SuspicionMult < 0 {
 		errs = append(errs, fmt.Errorf("gossip suspicion %d: must not be negative", c.SuspicionMult))

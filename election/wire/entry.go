@@ -28,7 +28,9 @@ type entry struct {
 	Text     string        `cbor:"7,keyasint,omitempty"`
 }
 
-var reachTexts = [...]string{election.Unannounced: "-", election.Announced: "", election.Answered: "+", election.UnknownReach: "?"}
+var reachTexts = [...]string{
+	election.Unannounced: "-", election.Announced: "", election.Answered: "+", election.UnknownReach: "?",
+}
 
 func reachOf(text string) election.Reach {
 	if i := slices.Index(reachTexts[:], text); i >= 0 {

@@ -129,7 +129,8 @@ func (c *conflicts) handleConflict(found layer2.Conflict) {
 		isConflict, announce := c.classify(v, found, heldSince)
 		announce = announce && !spare
 		if isConflict {
-			c.log.Error("another host claims the VIP", "address", found.Addr, "mac", found.MAC.String(), "interface", found.Interface, "announced", announce)
+			c.log.Error("another host claims the VIP",
+				"address", found.Addr, "mac", found.MAC.String(), "interface", found.Interface, "announced", announce)
 		}
 		if announce {
 			c.defend(v)

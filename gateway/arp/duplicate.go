@@ -223,7 +223,9 @@ func (s *duplicateDetector) hearsRouter(ctx context.Context, v vip.VIP, routers 
 		if router.BitLen() != v.Addr.BitLen() {
 			return false
 		}
-		_, answered, _ := s.env.Host.ProbeWith(ctx, vip.VIP{Addr: router, Interface: v.Interface}, layer2.ProbeOptions{Wait: routeProbeWait, Ordinary: true})
+		_, answered, _ := s.env.Host.ProbeWith(ctx, vip.VIP{Addr: router, Interface: v.Interface}, layer2.ProbeOptions{
+			Wait: routeProbeWait, Ordinary: true,
+		})
 		return answered
 	})
 }
@@ -255,8 +257,8 @@ func (s *duplicateDetector) describe(status *status.Status) {
 			status.VIP(v.Addr).WhyNotAssigned = "it is probing for another host with the address " + v.Addr.String()
 		case slices.Contains(s.routeVIPs, v.Addr):
 			p := cluster.AddressConflict.On(object,
-				t.occupant+" has the address, so it is not announced: give its routes another VIP, or remove the address from that host "+
-					"and from the ARP cache of a switch that answers for it")
+				t.occupant+" has the address, so it is not announced: "+
+					"give its routes another VIP, or remove the address from that host and from the ARP cache of a switch that answers for it")
 			status.Problems, status.VIP(v.Addr).Conflict = append(status.Problems, p), p.Message
 		case t.err != nil:
 			p := cluster.SpareVIPUnprobed.On(object,

@@ -282,8 +282,10 @@ func Parse(text []byte) (Record, error) {
 	r := Record{
 		Time: l.Time.UTC(), Event: l.Event, Gateway: l.Gateway, Route: l.Route, Block: l.Block, Run: l.Run.UTC(), Line: l.Line,
 		Pod:    Pod{Namespace: l.Namespace, Name: l.Pod, UID: l.UID, Node: l.Node},
-		Source: l.Source, SourcePort: l.SourcePort, VIP: l.VIP, Port: l.Port, Destination: l.Destination, DestinationPort: l.DestinationPort,
-		Protocol: l.Protocol, Callback: l.Callback, Answered: l.Answered, TakenOver: l.TakenOver, Reason: l.Reason, Holder: l.Holder, Lost: l.Lost, Cause: l.Cause,
+		Source: l.Source, SourcePort: l.SourcePort, VIP: l.VIP, Port: l.Port,
+		Destination: l.Destination, DestinationPort: l.DestinationPort,
+		Protocol: l.Protocol, Callback: l.Callback, Answered: l.Answered, TakenOver: l.TakenOver,
+		Reason: l.Reason, Holder: l.Holder, Lost: l.Lost, Cause: l.Cause,
 	}
 	if l.Start != nil {
 		r.Start = l.Start.UTC()

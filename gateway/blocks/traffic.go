@@ -45,7 +45,10 @@ func (w *Watch) CounterChains(family inet.Family) []nf.Chain {
 		}
 		block := w.env.Blocks[vip]
 		sent, replies := counterNames(ofBlock, vip)
-		out.Rules = append(out.Rules, nf.Rule{Match: nf.Match{SrcNet: block, Zone: zone, Direction: nf.Original, Protocol: nf.Protocols{"tcp"}, NotReset: true}, Count: sent})
+		out.Rules = append(out.Rules, nf.Rule{
+			Match: nf.Match{SrcNet: block, Zone: zone, Direction: nf.Original, Protocol: nf.Protocols{"tcp"}, NotReset: true},
+			Count: sent,
+		})
 		in.Rules = append(in.Rules, nf.Rule{Match: nf.Match{DstNet: block, Zone: zone, Direction: nf.Reply}, Count: replies})
 	}
 	if out.Rules == nil {

@@ -219,7 +219,10 @@ func (w *Watch) vipCounterRules(family inet.Family) (out, in []nf.Rule) {
 			out = append(out, nf.Rule{Match: segment, Count: sent}, nf.Rule{Match: datagram, Count: sent})
 		}
 		in = append(in,
-			nf.Rule{Match: nf.Match{Dst: v.Addr, Zone: zone, Direction: nf.Reply, Protocol: nf.Protocols{"tcp"}, SYN: true}, Count: replies},
+			nf.Rule{
+				Match: nf.Match{Dst: v.Addr, Zone: zone, Direction: nf.Reply, Protocol: nf.Protocols{"tcp"}, SYN: true},
+				Count: replies,
+			},
 			// vipWatch.readSegments judges the other TCP segments, except for resets.
 			nf.Rule{Match: nf.Match{Dst: v.Addr, Protocol: nf.Protocols{"tcp"}, NotReset: true}, Action: nf.Return{}},
 			nf.Rule{Match: nf.Match{Dst: v.Addr, Zone: zone, Direction: nf.Reply}, Count: replies})

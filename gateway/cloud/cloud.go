@@ -90,7 +90,10 @@ func (a *Announcer) Run(ctx context.Context) error {
 	return task.RunTasks(ctx, []task.Task{
 		{Name: "movers", Priority: priority.Urgent, Run: a.movers.Run},
 		{Name: "delivery", Priority: priority.Ordinary, Run: a.loop.Run},
-		{Name: "holders", Priority: priority.Urgent, Run: task.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
+		{
+			Name: "holders", Priority: priority.Urgent,
+			Run: task.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) }),
+		},
 	})
 }
 

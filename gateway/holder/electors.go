@@ -47,7 +47,8 @@ func (c Config) electors() (electors, error) {
 		case len(names) != len(c.Members):
 			return electors{}, fmt.Errorf("--members %q: name each gateway once", c.Members)
 		case len(names) != c.Replicas:
-			return electors{}, fmt.Errorf("--members names %d gateways where --replicas says %d: name all of them, the same on each", len(names), c.Replicas)
+			return electors{}, fmt.Errorf("--members names %d gateways where --replicas says %d: name all of them, the same on each",
+				len(names), c.Replicas)
 		case slices.Equal(names, previous):
 			return electors{}, fmt.Errorf("--previous-members %q: are the same as --members: give the list before the change, or remove the flag", c.PreviousMembers)
 		case len(previous) != len(c.PreviousMembers):

@@ -108,7 +108,10 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := &Owner{cfg: cfg, log: log, started: time.Now(), lease: cfg.longestLease(), announcers: announcers{byVIP: map[netip.Addr]Announcer{}}}
+	o := &Owner{
+		cfg: cfg, log: log, started: time.Now(), lease: cfg.longestLease(),
+		announcers: announcers{byVIP: map[netip.Addr]Announcer{}},
+	}
 	o.impairedMoves = reconcile.New("retreat", log, nil)
 	o.listings = &nodeListings{isHeldOn: o.holdsOn, everHeld: map[listing]bool{}}
 	if o.watch, err = newWatch(cfg.Host, cfg.VIPs, cfg.NodeName, cfg.VoteOnly, o.fenceInterface, log); err != nil {
@@ -116,7 +119,10 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	}
 	o.announcers.current, o.announcers.claimed = o.watch.current, o.setAnnounced
 	o.watch.unannounceable = o.announcers.unfit
-	o.watch.occupied = occupied{addrs: vip.Addrs(cfg.VIPs), why: o.occupant, exemptFromFence: cfg.Fence.SetExempt, changed: cfg.Reapply, log: log, exempt: map[netip.Addr]bool{}}
+	o.watch.occupied = occupied{
+		addrs: vip.Addrs(cfg.VIPs), why: o.occupant, exemptFromFence: cfg.Fence.SetExempt,
+		changed: cfg.Reapply, log: log, exempt: map[netip.Addr]bool{},
+	}
 	o.leaseApplier = newLeaseApplier(cfg.Fence, &o.announcers, boottime.Now, log)
 
 	names := make([]string, 0, len(cfg.VIPs))
@@ -126,7 +132,8 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	seed := rand.Uint64() | 1 // distinguishes this run of the process from others, and is never zero
 	electionConfig := election.Config{
 		ID: cfg.Name, Incarnation: seed, Seed: seed, Replicas: cfg.Replicas, Voters: electors.names, Timing: cfg.Timing, VIPs: names,
-		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured), ReplicatesConntrack: true, PreviousRun: cfg.loadElectionState(log), LongestPreviousLease: cfg.SlowestLease,
+		SpreadDelay: cfg.SpreadDelay, Digests: digests(cfg.Configured), ReplicatesConntrack: true,
+		PreviousRun: cfg.loadElectionState(log), LongestPreviousLease: cfg.SlowestLease,
 		PreviousVoters: electors.previous, LongestLease: cfg.LongestLease, Tick: boottime.Tick(),
 	}
 	o.spreadSlot = electionConfig.SpreadTurn()
@@ -136,7 +143,8 @@ func New(cfg Config, log *slog.Logger) (*Owner, error) {
 	}
 	o.electionLoop = &electionLoop{
 		messenger: cfg.Gossip, leaseApplier: o.leaseApplier, now: boottime.Now, log: log, vips: o.watch.vips(),
-		eligibility: o.watch.changes, steps: make(chan func()), ended: make(chan struct{}), machine: machine, transitions: map[string]map[string]uint64{},
+		eligibility: o.watch.changes, steps: make(chan func()), ended: make(chan struct{}),
+		machine: machine, transitions: map[string]map[string]uint64{},
 		id: cfg.Name, electors: electors, runHealthChecks: cfg.RunHealthChecks, nonVoters: map[string]time.Time{},
 		history: election.NewHistory(names, periodsKept, o.started),
 		records: map[string]*election.Record{}, metrics: cfg.Metrics, mirror: cfg.Mirror,
@@ -226,7 +234,10 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 			defer endLeaseApplier()
 			return o.leaseApplier.run(untilElectionEnds)
 		}},
-		{Name: "fence", Priority: priority.Urgent, Run: func(context.Context) error { return o.cfg.Fence.Follow(untilElectionEnds, o.log) }},
+		{
+			Name: "fence", Priority: priority.Urgent,
+			Run: func(context.Context) error { return o.cfg.Fence.Follow(untilElectionEnds, o.log) },
+		},
 		{Name: "addresses", Priority: priority.Urgent, Run: func(context.Context) error {
 			return o.cfg.Host.WatchRemovals(untilElectionEnds, o.watch.fencedAddrs(), o.log, o.leaseApplier.reclaimMissing)
 		}},
@@ -257,7 +268,9 @@ func (o *Owner) Run(ctx, stop context.Context) error {
 		})},
 	}
 	for _, a := range o.announcers.all {
-		tasks = append(tasks, task.Task{Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(untilApplierEnds) }})
+		tasks = append(tasks, task.Task{
+			Name: "announcer", Priority: priority.Urgent, Run: func(context.Context) error { return a.Run(untilApplierEnds) },
+		})
 	}
 	err := task.RunTasks(ctx, tasks)
 	// Leases grow on hosts that pause, so this gateway's last vote may bind it for longer than Timing.Lease. The next process may

@@ -87,7 +87,8 @@ func (o *Owner) handOverWhileImpaired(ctx, stop context.Context) {
 				continue
 			}
 			successor := o.chooseSuccessor(addr, successors)
-			o.log.Warn("moving a VIP because this gateway is impaired", "vip", addr, "to", successor, "faults", o.watch.faultsOf(addr).String())
+			o.log.Warn("moving a VIP because this gateway is impaired",
+				"vip", addr, "to", successor, "faults", o.watch.faultsOf(addr).String())
 			moving.Go(func() {
 				defer end()
 				if _, err := o.handOver(ctx, o.electionLoop.vips[name], successorChoice{to: successor}); err != nil {
@@ -163,7 +164,8 @@ func (w *watch) setFaults(faults map[netip.Addr]cluster.Faults) (changed bool) {
 		case 0:
 			w.log.Info("this gateway is no longer impaired", "vip", v.Addr)
 		default:
-			w.log.Warn("this gateway is impaired, and is the last choice for the VIP: see `sallyport status`", "vip", v.Addr, "faults", now.String())
+			w.log.Warn("this gateway is impaired, and is the last choice for the VIP: see `sallyport status`",
+				"vip", v.Addr, "faults", now.String())
 		}
 		changed = true
 	}

@@ -54,7 +54,8 @@ func (o *occupied) update() {
 			if err := o.exemptFromFence(addr, exempt); err == nil {
 				o.exempt[addr] = exempt
 			} else if exempt {
-				o.log.Error("cannot exempt another host's address from the fence: its packets may be dropped here", "address", addr, "error", err)
+				o.log.Error("cannot exempt another host's address from the fence: its packets may be dropped here",
+					"address", addr, "error", err)
 			} else {
 				why = "not fenced: " + err.Error()
 			}
@@ -196,7 +197,8 @@ func (o *Owner) OccupiedProblems() (problems []cluster.Problem, others []netip.A
 		case slices.Contains(floating, added.Addr) && !o.inService(added.Addr):
 			p = cluster.VIPOfOtherSoftware.OnField(p.Object, p.Field, "")
 			p.Message = fmt.Sprintf("other software has %s on %s of Node %s, so no gateway holds it: "+
-				"remove it from the list of VIPs (gateway.vips or --vip), or remove the address there if that software has left it behind", added.Addr, added.Interface, o.cfg.NodeName)
+				"remove it from the list of VIPs (gateway.vips or --vip), or remove the address there if that software has left it behind",
+				added.Addr, added.Interface, o.cfg.NodeName)
 		default:
 			continue
 		}

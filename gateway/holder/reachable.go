@@ -40,12 +40,14 @@ func (o *Owner) CheckVotersReachable() error {
 // whether a member replies to datagrams.
 func (e electors) checkReachable(self string, live []gossip.Member, othersVoters []string, answers func(gossip.Member) bool) error {
 	if othersVoters != nil && !slices.Contains(othersVoters, self) {
-		return fmt.Errorf("the other gateways count the votes of %s, but not that of %s: correct --name or %s", strings.Join(othersVoters, ", "), self, e.flag())
+		return fmt.Errorf("the other gateways count the votes of %s, but not that of %s: correct --name or %s",
+			strings.Join(othersVoters, ", "), self, e.flag())
 	}
 	for _, m := range live {
 		switch votes := e.has(gossip.Message{From: m.Name, Addr: m.Addr}); {
 		case !votes && slices.Contains(othersVoters, m.Name):
-			return fmt.Errorf("%s lacks gateway %s at %s, whose vote the other gateways count: correct %[1]s", e.flag(), m.Name, m.Addr.Addr())
+			return fmt.Errorf("%s lacks gateway %s at %s, whose vote the other gateways count: correct %[1]s",
+				e.flag(), m.Name, m.Addr.Addr())
 		case votes && !answers(m):
 			return fmt.Errorf("gateway %s at %s does not answer this gateway's datagrams: allow UDP %d between the gateways in both directions", m.Name, m.Addr.Addr(), m.Addr.Port())
 		}

@@ -121,10 +121,12 @@ func (o *Owner) Describe(s *status.Status) {
 	for _, state := range states {
 		v := o.watch.current(o.electionLoop.vips[state.VIP])
 		out := status.VIP{
-			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder, Held: state.Role == election.Holder && state.Until > boot,
+			Addr: v.Addr, Inside: v.Via, Interface: v.Interface, Holder: state.Holder,
+			Held:  state.Role == election.Holder && state.Until > boot,
 			Since: now.Add(state.Since - boot), Term: state.Term, Voters: state.Recent, Replicas: o.cfg.Replicas,
 			LeaseSeconds: max(0, state.Until-boot).Seconds(), HeartbeatSeconds: state.RTT.Seconds(), Transitions: transitions[state.VIP],
-			Block: v.Block, WhyIneligible: state.Why, WhyNotAssigned: assignErrors[state.VIP], Nodes: gateways.describe(v), ExcludedByNode: o.watch.exclusions.excludes(v),
+			Block: v.Block, WhyIneligible: state.Why, WhyNotAssigned: assignErrors[state.VIP],
+			Nodes: gateways.describe(v), ExcludedByNode: o.watch.exclusions.excludes(v),
 		}
 		if out.Since.Before(o.started) { // this process knows nothing of the time before its start
 			out.Since = o.started

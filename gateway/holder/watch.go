@@ -58,8 +58,10 @@ type watch struct {
 
 func newWatch(h *layer2.Host, vips []vip.VIP, node string, voteOnly bool, fenceInterface func(context.Context, string) error, log *slog.Logger) (w *watch, err error) {
 	w = &watch{
-		host: h, configured: vips, voteOnly: voteOnly, fenceInterface: fenceInterface, changes: make(chan eligibility), log: log, kick: reconcile.NewSignal(),
-		resolved: map[string]vip.VIP{}, misconfigured: map[string]string{}, lacksInterface: map[string]bool{}, links: map[string]layer2.Link{},
+		host: h, configured: vips, voteOnly: voteOnly, fenceInterface: fenceInterface,
+		changes: make(chan eligibility), log: log, kick: reconcile.NewSignal(),
+		resolved: map[string]vip.VIP{}, misconfigured: map[string]string{},
+		lacksInterface: map[string]bool{}, links: map[string]layer2.Link{},
 		whyGivenUp: map[string]string{}, rulesApplied: map[netip.Addr]bool{}, exclusions: newExclusions(vips, node),
 	}
 	for _, v := range vips {
@@ -172,7 +174,10 @@ func (w *watch) eligibilityOf(name string) eligibility {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !w.rulesApplied[v.Addr] {
-		return eligibility{vip: name, reason: "the SNAT rules are not in the kernel yet: the cluster state has not been loaded, or could not be applied"}
+		return eligibility{
+			vip:    name,
+			reason: "the SNAT rules are not in the kernel yet: the cluster state has not been loaded, or could not be applied",
+		}
 	}
 	// ViaInterface is set if the nodes tunnel to a second address (the option via=) instead of the VIP.
 	for _, iface := range []string{v.Interface, v.ViaInterface} {

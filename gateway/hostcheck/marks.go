@@ -68,5 +68,8 @@ func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilte
 			snat.RouteMask|env.SNAT.Tunnel.Marks.Mask))}
 	}
 	watch := func(ctx context.Context) { reconcile.Every(ctx, countUnmarkedEvery, count) }
-	return part.Part{Tasks: []task.Task{{Name: "lost marks", Priority: priority.Ordinary, Run: task.Infallible(watch)}}, HealthChecks: []status.ProblemSource{problems}}
+	return part.Part{
+		Tasks:        []task.Task{{Name: "lost marks", Priority: priority.Ordinary, Run: task.Infallible(watch)}},
+		HealthChecks: []status.ProblemSource{problems},
+	}
 }

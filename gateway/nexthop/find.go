@@ -64,8 +64,10 @@ func findPaths(h *layer2.Host, vips []vip.VIP, plan cluster.Plan, device string)
 		return nil, err
 	}
 	f := &finder{
-		host: h, plan: plan, vipAddrs: vip.Addrs(vips), tunnel: h.Link(device).Index, marks: tunnel.OutwardMarks(rules), subnets: map[string][]netip.Prefix{},
-		samplePods: map[inet.Family]map[int]netip.Addr{inet.IPv4: {}, inet.IPv6: {}}, hops: map[lookup][]uplink.Hop{}, staticMACs: map[int]map[netip.Addr]net.HardwareAddr{},
+		host: h, plan: plan, vipAddrs: vip.Addrs(vips), tunnel: h.Link(device).Index,
+		marks: tunnel.OutwardMarks(rules), subnets: map[string][]netip.Prefix{},
+		samplePods: map[inet.Family]map[int]netip.Addr{inet.IPv4: {}, inet.IPv6: {}},
+		hops:       map[lookup][]uplink.Hop{}, staticMACs: map[int]map[netip.Addr]net.HardwareAddr{},
 	}
 	for _, i := range interfaces {
 		f.subnets[i.Name] = i.Prefixes

@@ -59,7 +59,10 @@ func (f *finder) paths(v vip.VIP, from netip.Addr, hops []uplink.Hop, areRouters
 		if !resolves || slices.Contains(f.vipAddrs, hop.Router) {
 			continue
 		}
-		p := path{link: link{hop.Index, inet.FamilyOf(hop.Router)}, Request: vip.Request{Hop: hop.Router}, vip: v.Addr, iface: iface, block: v.Block, usesVIPItself: usesVIPItself, subnets: f.subnets[iface]}
+		p := path{
+			link: link{hop.Index, inet.FamilyOf(hop.Router)}, Request: vip.Request{Hop: hop.Router},
+			vip: v.Addr, iface: iface, block: v.Block, usesVIPItself: usesVIPItself, subnets: f.subnets[iface],
+		}
 		if !v.Routed && p.family.Has(from) {
 			p.From = from
 		}

@@ -73,7 +73,10 @@ const searchSettle = 300 * time.Millisecond
 
 // New returns a Watch. It starts nothing.
 func New(cfg Config) *Watch {
-	w := &Watch{cfg: cfg, claimed: map[netip.Addr]bool{}, nextHopProbers: map[link]*vip.NextHopProber{}, unicastTo: map[neighbour]net.HardwareAddr{}, replyMACs: map[neighbour]string{}}
+	w := &Watch{
+		cfg: cfg, claimed: map[netip.Addr]bool{}, nextHopProbers: map[link]*vip.NextHopProber{},
+		unicastTo: map[neighbour]net.HardwareAddr{}, replyMACs: map[neighbour]string{},
+	}
 	w.problems.Store(new([]cluster.Problem))
 	w.notes.Store(new([]cluster.Problem))
 	w.failures.Store(new([]failure))

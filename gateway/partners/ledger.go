@@ -106,7 +106,9 @@ func (l *ledger) entryOf(t target) (best *cluster.Destination) {
 }
 
 func destinationOf(t target, entry *cluster.Destination) destination {
-	return destination{route: t.route, source: t.source, name: cmp.Or(entry.Host, entry.CIDR.String()), ports: fmt.Sprint(entry.Ports)}
+	return destination{
+		route: t.route, source: t.source, name: cmp.Or(entry.Host, entry.CIDR.String()), ports: fmt.Sprint(entry.Ports),
+	}
 }
 
 // historyOf returns the history of the target's destination, which it creates if need be. It returns nil if the route no longer

@@ -57,7 +57,9 @@ func (m *Mirror) confirm() error {
 		for _, e := range pickups {
 			e.Status |= conntrack.SeenReply | conntrack.Assured
 			if f, ours := p.scope.Flow(&e); ours {
-				updates = append(updates, conntrack.Entry{Original: e.Original, Zone: e.Zone, Status: e.Status, Timeout: m.timeouts.Load().Normal(e)})
+				updates = append(updates, conntrack.Entry{
+					Original: e.Original, Zone: e.Zone, Status: e.Status, Timeout: m.timeouts.Load().Normal(e),
+				})
 				changes = append(changes, flows.Change{Op: flows.Put, Flow: f})
 			}
 		}

@@ -126,7 +126,10 @@ func New(cfg Config, log *slog.Logger) (*Mirror, error) {
 	for _, policyRoute := range cfg.PolicyRoutes {
 		p := &replicator{
 			mirror: m, reelected: reconcile.NewSignal(), log: log.With("vip", policyRoute.VIP.String()),
-			scope: conntrack.Scope{VIP: policyRoute.VIP, Anchor: policyRoute.Anchor, Block: cfg.Blocks[policyRoute.VIP], Zone: m.Zone, Mark: conntrack.Mark{Value: policyRoute.Mark, Mask: cfg.Mask}},
+			scope: conntrack.Scope{
+				VIP: policyRoute.VIP, Anchor: policyRoute.Anchor, Block: cfg.Blocks[policyRoute.VIP],
+				Zone: m.Zone, Mark: conntrack.Mark{Value: policyRoute.Mark, Mask: cfg.Mask},
+			},
 		}
 		m.replicators, m.byVIP[policyRoute.VIP] = append(m.replicators, p), p
 	}

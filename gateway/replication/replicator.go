@@ -314,13 +314,15 @@ func (p *replicator) follow(ctx context.Context, r role) {
 			// Have, Exact and HadAllFlows tell the holder what this kernel has. OnCaughtUp is called once the kernel has all of
 			// the holder's entries. Its argument says whether that took a snapshot.
 			s := &stream.Follower{
-				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(), Term: r.term, HolderAddr: at, BlockID: p.mirror.Blocks.ID(p.scope.VIP),
+				Credentials: p.mirror.credentials, Name: p.mirror.Name, VIP: p.scope.VIP.String(),
+				Term: r.term, HolderAddr: at, BlockID: p.mirror.Blocks.ID(p.scope.VIP),
 				OnOutdated: func(f flows.Flow) { p.mirror.OnReplicated(p.scope.VIP, f) },
 				Gap:        p.gap, OnSnapshot: func() {
 					p.disputes.endSnapshot()
 					p.reviewDisputes(time.Now(), nil)
 				},
-				Table: &standbyTable{replicator: p, writer: w}, Have: streamPos, Exact: exactlyAtPos && !p.publisher.hasDiverged(), HadAllFlows: hadAllFlows, OnCaughtUp: func(snapshot bool) {
+				Table: &standbyTable{replicator: p, writer: w}, Have: streamPos,
+				Exact: exactlyAtPos && !p.publisher.hasDiverged(), HadAllFlows: hadAllFlows, OnCaughtUp: func(snapshot bool) {
 					loop.Recovered()
 					p.mirror.Election.MarkSynced(p.scope.VIP)
 					if p.markSynced(r.holder, snapshot) {
@@ -375,7 +377,8 @@ func (p *replicator) markSynced(holder string, snapshot bool) (extendTimeouts bo
 	if !p.noteCaughtUp(snapshot) { // entries that other software has deleted are still missing
 		return false
 	}
-	p.log.Info("in sync with the holder's connections", "holder", holder, "snapshot", snapshot, "took_ms", time.Since(p.failingSince).Milliseconds())
+	p.log.Info("in sync with the holder's connections",
+		"holder", holder, "snapshot", snapshot, "took_ms", time.Since(p.failingSince).Milliseconds())
 	p.streamError, p.hadAllFlows = "", true
 	if snapshot {
 		p.extendedAt = time.Now()

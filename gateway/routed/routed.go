@@ -131,10 +131,19 @@ func (a *Announcer) Run(ctx context.Context) error {
 	return task.RunTasks(ctx, []task.Task{
 		{Name: "station", Priority: priority.Urgent, Run: a.LocalAnnouncer.Run},
 		{Name: "health port", Priority: priority.Ordinary, Run: a.serveHealth},
-		{Name: "segment watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.segment.Watch(ctx, a.env.Host, a.env.Log, a.Wake) }},
-		{Name: "relay watch", Priority: priority.Ordinary, Run: func(ctx context.Context) error { return a.relay.Watch(ctx, a.env.Log, a.Wake) }},
+		{
+			Name: "segment watch", Priority: priority.Ordinary,
+			Run: func(ctx context.Context) error { return a.segment.Watch(ctx, a.env.Host, a.env.Log, a.Wake) },
+		},
+		{
+			Name: "relay watch", Priority: priority.Ordinary,
+			Run: func(ctx context.Context) error { return a.relay.Watch(ctx, a.env.Log, a.Wake) },
+		},
 		{Name: "segment", Priority: priority.Ordinary, Run: a.loop.Run},
-		{Name: "holders", Priority: priority.Urgent, Run: task.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) })},
+		{
+			Name: "holders", Priority: priority.Urgent,
+			Run: task.Infallible(func(ctx context.Context) { a.loop.KickOn(ctx, a.env.Election.Changed) }),
+		},
 	})
 }
 
@@ -214,8 +223,10 @@ func (a *Announcer) syncSegment() error {
 // layout returns the inputs of the relay rules. alone is true if the segment has no other gateway.
 func (a *Announcer) layout(d segment.Device, nodes nodeMACs, alone bool) relay.Layout {
 	l := relay.Layout{
-		Device: vip.SegmentOf(a.cfg.VIPs), SegmentIndex: d.Index, Underlays: d.Underlays, Headerless: d.Headerless, HealthPort: a.cfg.HealthPort,
-		MAC: segment.MACOf(a.cfg.NodeIP), AllGateways: segment.AllGateways, Nodes: nodes, NoOtherGateway: alone, TunnelPort: a.cfg.Tunnel.Port,
+		Device: vip.SegmentOf(a.cfg.VIPs), SegmentIndex: d.Index,
+		Underlays: d.Underlays, Headerless: d.Headerless, HealthPort: a.cfg.HealthPort,
+		MAC: segment.MACOf(a.cfg.NodeIP), AllGateways: segment.AllGateways,
+		Nodes: nodes, NoOtherGateway: alone, TunnelPort: a.cfg.Tunnel.Port,
 	}
 	for _, v := range a.cfg.VIPs {
 		if v.AnchorRanges != nil && !v.Anchor.IsValid() {

@@ -117,7 +117,8 @@ func (cfg Config) describeDetour(s *status.Status, v vip.VIP) {
 		s.Notes = append(s.Notes, p)
 	default:
 		p.Message = fmt.Sprintf("the network has been delivering it to another gateway for %d s or more, and relaying is slow: "+
-			"check this node's BGP session or the route to the VIP, or move the VIP with `sallyport handover`", int(relayedTooLong.Seconds()))
+			"check this node's BGP session or the route to the VIP, or move the VIP with `sallyport handover`",
+			int(relayedTooLong.Seconds()))
 		s.Problems = append(s.Problems, p)
 	}
 }

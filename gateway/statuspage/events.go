@@ -16,7 +16,8 @@ func (p *Page) Events(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-p.readers }()
 	default:
 		w.Header().Set("Retry-After", "5")
-		http.Error(w, fmt.Sprintf("%d status pages are already open on this gateway: use another gateway, or close a page", maxReaders), http.StatusServiceUnavailable)
+		why := fmt.Sprintf("%d status pages are already open on this gateway: use another gateway, or close a page", maxReaders)
+		http.Error(w, why, http.StatusServiceUnavailable)
 		return
 	}
 	h := w.Header()

@@ -32,7 +32,9 @@ func history(periods []election.Period, pauses []status.Pause) []Period {
 			}
 			// Add the pause, unless it also overlapped the previous period and was added then.
 			if len(all) == 0 || !all[len(all)-1].Unknown || !all[len(all)-1].From.Equal(pause.From) {
-				all = append(all, Period{Period: election.Period{Reason: "this gateway was paused", From: pause.From, To: pause.To}, Unknown: true})
+				all = append(all, Period{
+					Period: election.Period{Reason: "this gateway was paused", From: pause.From, To: pause.To}, Unknown: true,
+				})
 			}
 			if hidden = endsDuring(pause); hidden {
 				break

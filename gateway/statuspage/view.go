@@ -148,8 +148,10 @@ func BuildView(s status.Status, site Site) View {
 			free = append(free, x.Addr)
 		}
 		out := VIP{
-			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas, WhyIneligible: x.WhyIneligible, Nodes: x.Nodes.String(), ExcludedByNode: x.ExcludedByNode,
-			Routes: truncate(x.Routes, mostRoutesOfVIP), Free: x.Free, Connections: x.Connections, Standbys: []Standby{}, Periods: history(site.Periods(x.Addr), site.Pauses),
+			VIP: x.Addr, Holder: x.Holder, Held: x.Held, Term: x.Term, Voters: x.Voters, Replicas: x.Replicas,
+			WhyIneligible: x.WhyIneligible, Nodes: x.Nodes.String(), ExcludedByNode: x.ExcludedByNode,
+			Routes: truncate(x.Routes, mostRoutesOfVIP), Free: x.Free, Connections: x.Connections,
+			Standbys: []Standby{}, Periods: history(site.Periods(x.Addr), site.Pauses),
 		}
 		if len(x.Ports) > 0 {
 			out.FullestPorts = &x.Ports[0].Ports
@@ -178,7 +180,10 @@ func BuildView(s status.Status, site Site) View {
 	for _, e := range s.Names {
 		now, before := e.Split()
 		some := truncate(now, mostAddressesOfHost)
-		hosts = append(hosts, Host{Name: e.Host, VIP: e.VIP, Addresses: some.First, Omitted: some.Omitted, FormerAddresses: len(before), Failure: e.Failure})
+		hosts = append(hosts, Host{
+			Name: e.Host, VIP: e.VIP, Addresses: some.First, Omitted: some.Omitted,
+			FormerAddresses: len(before), Failure: e.Failure,
+		})
 	}
 	v.Hosts = truncate(hosts, mostHosts)
 	for _, reason := range slices.Sorted(maps.Keys(s.Dropped)) {

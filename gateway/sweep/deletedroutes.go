@@ -67,7 +67,8 @@ func (s *Sweeper) restoreRemapped(plan cluster.Plan, held map[netip.Addr]bool) e
 		// Blocks.VIP maps one of a VIP's further egress IPs to the VIP itself.
 		if e := r.entry; allowed && held[plan.Blocks.VIP(public.VIP())] {
 			restored = append(restored, conntrack.Entry{ // without the ID of the deleted entry
-				Original: e.Original, Reply: e.Reply, Zone: e.Zone, Status: e.Status, TCPState: e.TCPState, Timeout: e.Timeout, Mark: snat.WithRoute(e.Mark, route),
+				Original: e.Original, Reply: e.Reply, Zone: e.Zone, Status: e.Status,
+				TCPState: e.TCPState, Timeout: e.Timeout, Mark: snat.WithRoute(e.Mark, route),
 			})
 		}
 		return allowed // an allowed entry is forgotten, even if the VIP is not held here

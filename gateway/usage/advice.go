@@ -34,7 +34,8 @@ func adviceForNodes(partners []netip.Addr, subnets []netip.Prefix) (advice strin
 	isRemote := func(partner netip.Addr) bool { return !cidrs.Contain(subnets, partner) }
 	near := slices.DeleteFunc(cluster.SortedAddrs(partners), isRemote)
 	for _, partner := range near[:min(len(near), maxAdvised)] {
-		advice += fmt.Sprintf("; if a node has %s, add %s to the destination's except", partner, netip.PrefixFrom(partner, partner.BitLen()))
+		advice += fmt.Sprintf("; if a node has %s, add %s to the destination's except",
+			partner, netip.PrefixFrom(partner, partner.BitLen()))
 	}
 	return advice
 }

@@ -103,7 +103,10 @@ func (c *Census) traceLimits(out *trace.Gateway, packet cluster.Packet, vip neti
 	plan := c.env.Plan()
 	// ports stands for the source ports that the packet competes for: those from its egress IP to its destination. The egress IP
 	// is out.View.Source if that is set, and otherwise the VIP.
-	ports := snat.Resource{VIP: cmp.Or(out.View.Source, vip), To: snat.Destination{Addr: packet.Dst, Port: packet.Port, Protocol: uint8(packet.Protocol)}}
+	ports := snat.Resource{
+		VIP: cmp.Or(out.View.Source, vip),
+		To:  snat.Destination{Addr: packet.Dst, Port: packet.Port, Protocol: uint8(packet.Protocol)},
+	}
 	rejecting, _ := c.restrictions()
 	for _, one := range rejecting {
 		if one.Covers(out.View.Namespace, out.View.Name, out.View.Route, ports) {

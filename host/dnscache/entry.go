@@ -57,8 +57,8 @@ func Problems(routes []cluster.PlannedRoute, entries []Entry) (found []cluster.P
 				found = append(found, cluster.WildcardFull.OnField(cluster.KindRoute.Named(r.Name),
 					"spec.destinations[host="+host+"]", fmt.Sprintf(
 						"%s has reached the limit of %d names, so the least recently used are dropped; "+
-							"a pod that has cached such a name's address "+
-							"cannot connect until it resolves the name again: use narrower wildcards, or write the partner's cidr", host,
+							"a pod that has cached such a name's address cannot connect until it resolves the name again: "+
+							"use narrower wildcards, or write the partner's cidr", host,
 						MostOfWildcard)))
 			}
 		}

@@ -45,7 +45,9 @@ func (r Retired) Next(before, after map[netip.Addr]*Cache, now time.Time, onGate
 	}
 	for name, n := range previous.Names {
 		if len(n.Addresses) > 0 {
-			next[name] = RetiredName{Name: Name{Addresses: n.Addresses, TTL: n.TTL, LastQueried: n.LastQueried, Targets: n.Targets}, At: now}
+			next[name] = RetiredName{
+				Name: Name{Addresses: n.Addresses, TTL: n.TTL, LastQueried: n.LastQueried, Targets: n.Targets}, At: now,
+			}
 		}
 	}
 	for _, cache := range after {

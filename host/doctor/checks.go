@@ -293,10 +293,12 @@ func (d Dropped) describe() (found, cure string) {
 		chains = "rules that cannot be read"
 	}
 	if d.Tunnelled {
-		return fmt.Sprintf("dropped %d tunnel packets in the last few minutes, in one of: %s", d.Packets, chains), fmt.Sprintf("accept UDP port %d there, before the rule that drops it", d.Port)
+		drops := fmt.Sprintf("dropped %d tunnel packets in the last few minutes, in one of: %s", d.Packets, chains)
+		return drops, fmt.Sprintf("accept UDP port %d there, before the rule that drops it", d.Port)
 	}
 	if d.DNSQueries {
-		return fmt.Sprintf("dropped %d DNS queries of this node's pods for FQDN destinations in the last few minutes, in one of: %s", d.Packets, chains),
+		return fmt.Sprintf("dropped %d DNS queries of this node's pods for FQDN destinations in the last few minutes, in one of: %s",
+				d.Packets, chains),
 			fmt.Sprintf("accept UDP port %d of this node there, before the rule that drops it; an egress NetworkPolicy must allow this port as well as the cluster's DNS", d.Port)
 	}
 	return fmt.Sprintf("dropped %d packets from or to selected pods in the last few minutes, in one of: %s", d.Packets, chains),

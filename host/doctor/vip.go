@@ -35,12 +35,15 @@ type Standby struct {
 func VIPFromStatus(v status.VIP) VIP {
 	out := VIP{
 		Addr: v.Addr, Interface: v.Interface, Holder: v.Holder, Held: v.Held, Voters: len(v.Voters), Replicas: v.Replicas,
-		WhyIneligible: v.WhyIneligible, Nodes: v.Nodes.String(), ExcludedByNode: v.ExcludedByNode, Impaired: v.Impaired, Replicated: v.Replication != nil,
+		WhyIneligible: v.WhyIneligible, Nodes: v.Nodes.String(),
+		ExcludedByNode: v.ExcludedByNode, Impaired: v.Impaired, Replicated: v.Replication != nil,
 	}
 	if v.Replication != nil {
 		for _, s := range v.Replication.Standbys {
 			caughtUp := s.InSync || s.AwaitsHolder
-			out.Standbys = append(out.Standbys, Standby{Name: s.Name, InSync: caughtUp, Lag: time.Duration(s.LagSeconds * float64(time.Second))})
+			out.Standbys = append(out.Standbys, Standby{
+				Name: s.Name, InSync: caughtUp, Lag: time.Duration(s.LagSeconds * float64(time.Second)),
+			})
 		}
 	}
 	return out

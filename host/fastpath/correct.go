@@ -28,7 +28,9 @@ func Admit(table *conntrack.Writer, original conntrack.Tuple, zone uint16, offlo
 //   - The connection is open, and its sequence numbers have moved on. Conntrack would take a later RST for invalid.
 //   - An RST has passed (s.Reset). Conntrack may leave the entry established, and conntrack.Refresh must not prolong it.
 func Correct(s tcx.Stale, zone uint16) error {
-	tuple := conntrack.Tuple{Src: s.Src.Addr(), SrcPort: s.Src.Port(), Dst: s.Dst.Addr(), DstPort: s.Dst.Port(), Protocol: unix.IPPROTO_TCP}
+	tuple := conntrack.Tuple{
+		Src: s.Src.Addr(), SrcPort: s.Src.Port(), Dst: s.Dst.Addr(), DstPort: s.Dst.Port(), Protocol: unix.IPPROTO_TCP,
+	}
 	if s.Reset {
 		return conntrack.LetExpire(tuple, zone)
 	}

@@ -39,7 +39,10 @@ type standbyVersions struct {
 func (s *Server) standbyVersionsOf(vip netip.Addr) *standbyVersions {
 	c, known := s.standbyVersions.Load(vip)
 	if !known {
-		c, _ = s.standbyVersions.LoadOrStore(vip, &standbyVersions{standbys: s.Standbys, newAck: reconcile.NewSignal(), ackedVersion: map[string]uint64{}, missedVersion: map[string]uint64{}})
+		c, _ = s.standbyVersions.LoadOrStore(vip, &standbyVersions{
+			standbys: s.Standbys, newAck: reconcile.NewSignal(),
+			ackedVersion: map[string]uint64{}, missedVersion: map[string]uint64{},
+		})
 	}
 	return c.(*standbyVersions)
 }

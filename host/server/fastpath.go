@@ -9,8 +9,9 @@ import (
 var (
 	descFastPath    = desc("fast_path", "1 if the fast path is active on this node, so that established connections bypass netfilter.")
 	descFastFlows   = desc("fast_path_flows", "Connections currently on the fast path on this node.")
-	descFastPackets = desc("fast_path_packets_total", "Packets forwarded by the fast path on this node, from or to pods.", "direction")
-	descFastBytes   = desc("fast_path_bytes_total", "Bytes forwarded by the fast path on this node, from or to pods.", "direction")
+	descFastPackets = desc("fast_path_packets_total", "Packets forwarded by the fast path on this node, from or to pods.",
+		"direction")
+	descFastBytes = desc("fast_path_bytes_total", "Bytes forwarded by the fast path on this node, from or to pods.", "direction")
 )
 
 // collectFastPath emits the Prometheus metrics of the BPF fast path. They read zero while it is off (f is nil).

@@ -34,21 +34,27 @@ func (g guard) forward(p forwardingProgram) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		addr, known := p.OutsideGateway(r.PathValue("name"))
 		if !known || !slices.Contains(forwardedPaths, r.PathValue("path")) {
-			http.Error(w, "an agent forwards only status, doctor, trace and readyz, and only to its --outside-gateways", http.StatusNotFound)
+			http.Error(w, "an agent forwards only status, doctor, trace and readyz, and only to its --outside-gateways",
+				http.StatusNotFound)
 			return
 		}
-		request := &http.Request{Header: http.Header{}, URL: &url.URL{Scheme: "http", Host: addr.String(), Path: "/" + r.PathValue("path"), RawQuery: r.URL.RawQuery}}
+		request := &http.Request{
+			Header: http.Header{},
+			URL:    &url.URL{Scheme: "http", Host: addr.String(), Path: "/" + r.PathValue("path"), RawQuery: r.URL.RawQuery},
+		}
 		if token, err := g.token(); err == nil { // TokenProblems reports a bad file
 			request.Header.Set("Authorization", "Bearer "+token)
 		}
 		response, err := transport.RoundTrip(request.WithContext(r.Context()))
 		if err != nil {
-			http.Error(w, fmt.Sprintf("%v: check that the gateway runs, and that the nodes may reach %s", err, addr), http.StatusBadGateway)
+			why := fmt.Sprintf("%v: check that the gateway runs, and that the nodes may reach %s", err, addr)
+			http.Error(w, why, http.StatusBadGateway)
 			return
 		}
 		defer response.Body.Close()
 		if response.StatusCode == http.StatusUnauthorized {
-			http.Error(w, addr.String()+" rejects the agent's token: copy the token of --http-token-file to that host", http.StatusBadGateway)
+			http.Error(w, addr.String()+" rejects the agent's token: copy the token of --http-token-file to that host",
+				http.StatusBadGateway)
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8") // a browser must not run another host's text as this host's page

@@ -30,7 +30,8 @@ func serveHandover(p handoverProgram) http.HandlerFunc {
 		}
 		vip, err := netip.ParseAddr(r.FormValue("vip"))
 		if err != nil {
-			http.Error(w, fmt.Sprintf("--vip %q: give the address to hand over, such as 192.0.2.10", r.FormValue("vip")), http.StatusBadRequest)
+			why := fmt.Sprintf("--vip %q: give the address to hand over, such as 192.0.2.10", r.FormValue("vip"))
+			http.Error(w, why, http.StatusBadRequest)
 			return
 		}
 		result, err := p.HandOver(r.Context(), vip, r.FormValue("to"))

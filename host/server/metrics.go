@@ -95,7 +95,8 @@ func desc(name, help string, labels ...string) *prometheus.Desc {
 }
 
 var (
-	descInfo     = desc("build_info", "Build information in the labels. Always 1.", "program", "version", "node", "netfilter", "priority")
+	descInfo = desc("build_info", "Build information in the labels. Always 1.",
+		"program", "version", "node", "netfilter", "priority")
 	descPriority = desc("priority_raised", "1 if the gateway runs at its configured scheduling priority, 0 if the kernel refused it.")
 	descLive     = desc("view_live", "1 if the cluster state comes from the source, 0 while the state saved by an earlier run is used.")
 	descAge      = desc("view_age_seconds", "Time since the source last delivered a complete cluster state. Close to 0 while the source is healthy.")

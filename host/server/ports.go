@@ -15,9 +15,11 @@ var (
 		"SNAT source ports of the VIP in use towards the destination, in the fullest port range. The holder reports its busiest destinations only.", "vip", "destination")
 	descPortsTimeWait = desc("snat_ports_time_wait",
 		"The part of sallyport_snat_ports_used that closed TCP connections hold in TIME_WAIT.", "vip", "destination")
-	descPortsUsable = desc("snat_ports_usable", "SNAT source ports available per destination in this port range of the VIP.", "vip", "destination")
-	descPortsLeft   = desc("snat_ports_exhausted_in_seconds",
-		"Estimated time until the SNAT source ports are exhausted, from the growth in the last ten minutes. Infinite without growth.", "vip", "destination")
+	descPortsUsable = desc("snat_ports_usable", "SNAT source ports available per destination in this port range of the VIP.",
+		"vip", "destination")
+	descPortsLeft = desc("snat_ports_exhausted_in_seconds",
+		"Estimated time until the SNAT source ports are exhausted, from the growth in the last ten minutes. Infinite without growth.",
+		"vip", "destination")
 )
 
 // collectPorts emits one VIP's connection count and, on the holder only, its port use. A standby has the connections

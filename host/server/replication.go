@@ -7,8 +7,9 @@ import (
 )
 
 var (
-	descInStep    = desc("replication_in_step", "1 while the standby is in sync with the holder's conntrack entries, apart from its lag. Reported by the holder.", "vip", "standby")
-	descLag       = desc("replication_lag_seconds", "Age of the oldest conntrack change that the standby has not applied yet.", "vip", "standby")
+	descInStep = desc("replication_in_step", "1 while the standby is in sync with the holder's conntrack entries, apart from its lag. Reported by the holder.", "vip", "standby")
+	descLag    = desc("replication_lag_seconds", "Age of the oldest conntrack change that the standby has not applied yet.",
+		"vip", "standby")
 	descCopied    = desc("replication_bytes_total", "Bytes of conntrack replication traffic, sent and received.", "vip")
 	descSnapshots = desc("replication_snapshots_total", "Full conntrack snapshots sent to new or lagging standbys.", "vip")
 	descRefused   = desc("replication_refused_total", "Replicated conntrack entries that this kernel rejected.", "vip")

@@ -18,7 +18,8 @@ func rootOnly(next http.Handler) http.HandlerFunc {
 		case err != nil:
 			http.Error(w, fmt.Sprintf("only root may request a change, and the client's user is unknown: %v", err), http.StatusForbidden)
 		case uid != 0 && uid != os.Geteuid():
-			http.Error(w, fmt.Sprintf("only root may request a change, not user %d: use sudo, or kubectl sallyport", uid), http.StatusForbidden)
+			why := fmt.Sprintf("only root may request a change, not user %d: use sudo, or kubectl sallyport", uid)
+			http.Error(w, why, http.StatusForbidden)
 		default:
 			next.ServeHTTP(w, r)
 		}

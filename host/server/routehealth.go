@@ -8,8 +8,9 @@ import (
 
 var (
 	descConnects = desc("route_connects_total", "TCP connections that the route's pods began through this gateway.", "route", "vip")
-	descAnswers  = desc("route_answers_total", "TCP connections of the route that a partner accepted through this gateway.", "route", "vip")
-	descFailing  = desc("route_failing", "1 while a destination answers no new TCP connection from the egress IP.", "route",
+	descAnswers  = desc("route_answers_total", "TCP connections of the route that a partner accepted through this gateway.",
+		"route", "vip")
+	descFailing = desc("route_failing", "1 while a destination answers no new TCP connection from the egress IP.", "route",
 		"vip", "destination")
 	descReady     = desc("route_ready", "1 if the route is Ready, and 0 if it is not, by reason. From the holder of its first VIP, or from all gateways without one.", "route", "reason")
 	descRoutePods = desc("route_pods", "Selected pods of the route, by their namespace.", "route", "namespace")

@@ -10,7 +10,8 @@ import (
 var (
 	// The label is source_namespace, because Prometheus sets the label namespace to that of the gateway's own pod.
 	descNamespaceConnections = desc("namespace_connections",
-		"Conntrack entries of the namespace's outbound connections through the VIP. Only the holder reports them.", "vip", "source_namespace")
+		"Conntrack entries of the namespace's outbound connections through the VIP. Only the holder reports them.",
+		"vip", "source_namespace")
 	descOverShare = desc("namespace_over_share", "1 for each namespace whose new connections this gateway rejects, because it holds its whole fair share.", "source_namespace")
 )
 

@@ -61,7 +61,8 @@ func (w *walk) callbackFacts() (gw Gateway, known bool) {
 	gw = w.Gateways[max(0, slices.IndexFunc(w.Gateways, func(g Gateway) bool { return g.Held }))]
 	w.beginStep("gateway", gw.Node)
 	if gw.Inbound == nil {
-		w.add(Unknown, "it reports no information about callbacks", "a gateway with a cluster state", "check that it has loaded the cluster state")
+		w.add(Unknown, "it reports no information about callbacks",
+			"a gateway with a cluster state", "check that it has loaded the cluster state")
 		return gw, false
 	}
 	w.applied(gw.Common)
@@ -122,7 +123,8 @@ func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 	}
 	w.ok("Service %s answers", call.Service)
 	if len(call.RefusedServices) > 0 {
-		w.add(Note, firstFew(call.RefusedServices), "one Service for each port", "fix the reported problem, if that Service should answer")
+		w.add(Note, firstFew(call.RefusedServices), "one Service for each port",
+			"fix the reported problem, if that Service should answer")
 	}
 	w.name = "caller"
 	switch {
@@ -132,8 +134,10 @@ func (w *walk) serviceAnswers(g Gateway, from netip.Addr) bool {
 		w.add(Wrong, found, "a CIDR that contains the caller", fix)
 		return false
 	case !cidrs.Contain(call.Admitted, from):
-		w.add(Wrong, fmt.Sprintf("Service %s allows fewer callers than the route, and %s is not among them: %s", call.Service, from, commaList(call.Admitted)),
-			"a CIDR that contains the caller", "add it to spec.loadBalancerSourceRanges of the Service, or name the route that lists it in the Service's annotation")
+		w.add(Wrong, fmt.Sprintf("Service %s allows fewer callers than the route, and %s is not among them: %s",
+			call.Service, from, commaList(call.Admitted)),
+			"a CIDR that contains the caller",
+			"add it to spec.loadBalancerSourceRanges of the Service, or name the route that lists it in the Service's annotation")
 		return false
 	}
 	w.ok("%s is an allowed caller", from)

@@ -28,7 +28,8 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 		w.add(Wrong, fmt.Sprintf("the connection from port %d is not steered: kube-proxy in IPVS mode applies Service DNAT after Sallyport's rules", w.Agent.Connections[unsteered].From.Port()),
 			vip.String(), cluster.KubeProxyIPVS.Fix)
 	default:
-		w.add(Note, fmt.Sprintf("the connection from port %d was opened before this route applied", w.Agent.Connections[unsteered].From.Port()),
+		w.add(Note, fmt.Sprintf("the connection from port %d was opened before this route applied",
+			w.Agent.Connections[unsteered].From.Port()),
 			"new connections use "+vip.String(), "wait: the agent ends it after about 20 s; with failClosed: false, make the application reconnect")
 	}
 	var unanswered []netip.AddrPort // connections that entered the tunnel correctly, but got no reply
@@ -37,7 +38,8 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 		switch {
 		case c.Mark != w.Agent.Mark:
 		case c.Translated.Addr() != w.Agent.View.Addr:
-			w.add(Wrong, fmt.Sprintf("the connection from port %d enters the tunnel with source %s", c.From.Port(), c.Translated), w.Agent.View.Addr.String(),
+			wrongSource := fmt.Sprintf("the connection from port %d enters the tunnel with source %s", c.From.Port(), c.Translated)
+			w.add(Wrong, wrongSource, w.Agent.View.Addr.String(),
 				"other software SNATs it on the pod's node: sallyport doctor shows the chain")
 		case c.Answered:
 			gotReply = true
@@ -57,7 +59,8 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 	// If the partner resets a new connection, no conntrack entry remains. The holder may still have noticed, so show its problems
 	// with the route.
 	if len(h.RouteProblems) > 0 {
-		w.add(Note, firstFew(h.RouteProblems), "a route without problems", "follow the advice in the message; --probe opens a new connection")
+		w.add(Note, firstFew(h.RouteProblems), "a route without problems",
+			"follow the advice in the message; --probe opens a new connection")
 	}
 	answered := 0
 	for _, c := range h.Connections {
@@ -73,7 +76,8 @@ func (w *walk) connections(h Gateway, vip netip.Addr) {
 	w.sawWorkingConnection = gotReply && slices.ContainsFunc(h.Connections, worksThroughVIP)
 	switch n := len(h.Connections); {
 	case n > 0 && answered == 0:
-		w.add(Note, fmt.Sprintf("%d SNATed to %s, none was answered", n, vip), "answers", "check that the partner, and any firewall on the path, allows "+vip.String())
+		unanswered := fmt.Sprintf("%d SNATed to %s, none was answered", n, vip)
+		w.add(Note, unanswered, "answers", "check that the partner, and any firewall on the path, allows "+vip.String())
 	case answered < n:
 		w.add(Note, fmt.Sprintf("%d SNATed to %s, %d got no answer", n, vip, n-answered), "an answer to each",
 			"older connections can outlast a block: check that the partner, and any firewall on the path, still allows "+vip.String()+"; --probe opens a new connection")

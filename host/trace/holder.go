@@ -170,7 +170,8 @@ func (w *walk) whyNoHolder(configured []Gateway) string {
 // impairments adds a step if the holder knows of problems that harm the VIP's traffic.
 func (w *walk) impairments(h Gateway) {
 	if len(h.Impairments) > 0 {
-		w.beginStep("impaired", h.Node).add(Wrong, firstFew(h.Impairments), "a holder without such a problem", "follow the advice in the message; `sallyport status` shows the other gateways' problems")
+		w.beginStep("impaired", h.Node).add(Wrong, firstFew(h.Impairments), "a holder without such a problem",
+			"follow the advice in the message; `sallyport status` shows the other gateways' problems")
 	}
 }
 
@@ -185,7 +186,8 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", a.View.Addr), "an address that only one pod has", disputedAddrFix)
 	// Source is set if the route is SNATed to an address of the VIP's block.
 	case a.View.Source.IsValid() && h.Blocks.VIP(a.View.Source) != vip:
-		w.add(Wrong, fmt.Sprintf("%s is in no block of %s on the holder", a.View.Source, vip), "the same blocks on agents and gateways", "give all gateways and agents the same release and --vip")
+		w.add(Wrong, fmt.Sprintf("%s is in no block of %s on the holder", a.View.Source, vip), "the same blocks on agents and gateways",
+			"give all gateways and agents the same release and --vip")
 	// Pool has all VIPs of the route. The agent may have chosen any of them.
 	case h.View.Route == "" || h.View.VIP != vip && !slices.Contains(h.View.Pool, vip):
 		w.add(Wrong,
@@ -211,7 +213,8 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	w.checkPresent("SNAT", missing, fmt.Sprintf("the source is SNATed to %s", a.View.EgressIP()))
 	w.address(h, vip)
 	if a.Remote.IsValid() && h.TunnelAddr.IsValid() && a.Remote != h.TunnelAddr {
-		w.add(Wrong, fmt.Sprintf("the agent on %s tunnels to %s, but the holder accepts the tunnel only at %s", a.Node, a.Remote, h.TunnelAddr),
+		w.add(Wrong, fmt.Sprintf("the agent on %s tunnels to %s, but the holder accepts the tunnel only at %s",
+			a.Node, a.Remote, h.TunnelAddr),
 			"one address", "give the agents and the gateways a --vip with the same via=")
 	}
 	w.name = "way out"
@@ -219,11 +222,13 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	case h.PartnerRouteError != "":
 		w.add(Wrong, h.PartnerRouteError, "a route to the destination", "give the gateway's host a route to it")
 	case h.PartnerRoute.Device == h.Device:
-		w.add(Wrong, "the gateway's host routes the destination into the tunnel", "an interface of the host", "find the responsible rule with ip rule and ip route get")
+		w.add(Wrong, "the gateway's host routes the destination into the tunnel",
+			"an interface of the host", "find the responsible rule with ip rule and ip route get")
 	case h.Interface != "" && h.PartnerRoute.Device != h.Interface:
 		found := fmt.Sprintf("the VIP is on %s, but its traffic leaves through %s", h.Interface, h.PartnerRoute.Device)
 		w.add(Wrong, found, "the interface of the VIP",
-			fmt.Sprintf("give the gateway's host a route to %s through %s, or put the VIP on %s", w.Question.Packet.Dst, h.Interface, h.PartnerRoute.Device))
+			fmt.Sprintf("give the gateway's host a route to %s through %s, or put the VIP on %s",
+				w.Question.Packet.Dst, h.Interface, h.PartnerRoute.Device))
 	default:
 		w.ok("to %s through %s", w.Question.Packet.Dst, h.PartnerRoute.Device)
 	}
@@ -235,7 +240,8 @@ func (w *walk) holder(h Gateway, vip netip.Addr) {
 	case h.KernelRouteError != "":
 		w.add(Wrong, h.KernelRouteError, fmt.Sprintf("device %s to %s", h.Device, tunnelEnd(h.ReplyTunnelEnd)), "see the steps above")
 	case h.KernelRoute.Device != h.Device || h.KernelRoute.Remote != h.ReplyTunnelEnd:
-		w.add(Wrong, fmt.Sprintf("the kernel routes replies by table %d to device %s, tunnel end %s", h.KernelRoute.Table, h.KernelRoute.Device, tunnelEnd(h.KernelRoute.Remote)),
+		w.add(Wrong, fmt.Sprintf("the kernel routes replies by table %d to device %s, tunnel end %s",
+			h.KernelRoute.Table, h.KernelRoute.Device, tunnelEnd(h.KernelRoute.Remote)),
 			fmt.Sprintf("device %s to %s", h.Device, tunnelEnd(h.ReplyTunnelEnd)), "see the steps above; if they pass, an ip rule of other software comes first: check ip rule")
 	default:
 		w.ok("replies go through device %s to tunnel end %s", h.KernelRoute.Device, h.KernelRoute.Remote)
@@ -254,9 +260,11 @@ func (w *walk) address(h Gateway, vip netip.Addr) {
 		switch {
 		case !addr.IsValid():
 		case !slices.Contains(h.AssignedAddrs, addr):
-			w.add(Wrong, fmt.Sprintf("no interface of the holder has %s", addr), "the address on an interface", "read the gateway's log to see why the VIP was not claimed, or was removed")
+			w.add(Wrong, fmt.Sprintf("no interface of the holder has %s", addr), "the address on an interface",
+				"read the gateway's log to see why the VIP was not claimed, or was removed")
 		case h.FenceOpenFor[addr] <= 0:
-			w.add(Wrong, fmt.Sprintf("the fence is closed for %s", addr), "open while the lease lasts", "see the gateway's log: the holder does not renew its lease")
+			w.add(Wrong, fmt.Sprintf("the fence is closed for %s", addr), "open while the lease lasts",
+				"see the gateway's log: the holder does not renew its lease")
 		default:
 			w.ok("%s is on the holder, the fence is open", addr)
 		}

@@ -24,7 +24,8 @@ func (w *walk) hostnameShadowed() {
 		return
 	}
 	intended := routesWithName[0]
-	w.add(Wrong, fmt.Sprintf("EgressRoute %s lists %s, but EgressRoute %s wins its address %s, with VIP %s", intended.Route, name, explanation.Route, w.Question.Packet.Dst, explanation.EgressIP()),
+	w.add(Wrong, fmt.Sprintf("EgressRoute %s lists %s, but EgressRoute %s wins its address %s, with VIP %s",
+		intended.Route, name, explanation.Route, w.Question.Packet.Dst, explanation.EgressIP()),
 		commaList(intended.EgressIPs), "give both routes the same VIP, or let only one of them select the pod: routes match addresses, not names")
 }
 

@@ -35,10 +35,12 @@ func (w *walk) node() bool {
 	case a.KernelRouteError != "":
 		w.add(Wrong, a.KernelRouteError, fmt.Sprintf("device %s to %s", a.Device, a.Remote), "see the steps above")
 	case a.KernelRoute.Device != a.Device || a.KernelRoute.Remote != a.Remote:
-		w.add(Wrong, fmt.Sprintf("the kernel routes fwmark %#x by table %d to device %s, tunnel end %s", a.Mark, a.KernelRoute.Table, a.KernelRoute.Device, tunnelEnd(a.KernelRoute.Remote)),
+		w.add(Wrong, fmt.Sprintf("the kernel routes fwmark %#x by table %d to device %s, tunnel end %s",
+			a.Mark, a.KernelRoute.Table, a.KernelRoute.Device, tunnelEnd(a.KernelRoute.Remote)),
 			fmt.Sprintf("device %s to %s", a.Device, a.Remote), "see the steps above; if they pass, an ip rule of other software comes first: check ip rule")
 	default:
-		w.ok("the kernel routes fwmark %#x by table %d to device %s, tunnel end %s", a.Mark, a.KernelRoute.Table, a.KernelRoute.Device, a.KernelRoute.Remote)
+		w.ok("the kernel routes fwmark %#x by table %d to device %s, tunnel end %s",
+			a.Mark, a.KernelRoute.Table, a.KernelRoute.Device, a.KernelRoute.Remote)
 	}
 	w.nodeProblems(a.Common)
 	w.readErrors(a.Common)
@@ -48,7 +50,8 @@ func (w *walk) node() bool {
 // applied checks that the agent or gateway could write its latest rules to the kernel.
 func (w *walk) applied(c Common) {
 	if c.ApplyError != "" {
-		w.add(Wrong, "the latest rules could not be applied: "+c.ApplyError, "the latest rules in the kernel", "fix the cause in the error message; the apply is retried automatically")
+		w.add(Wrong, "the latest rules could not be applied: "+c.ApplyError, "the latest rules in the kernel",
+			"fix the cause in the error message; the apply is retried automatically")
 		return
 	}
 	w.ok("the latest rules are in the kernel")
@@ -88,7 +91,8 @@ func (w *walk) device(name string, c Common) {
 		return
 	}
 	w.name = name
-	w.add(Wrong, firstFew(c.Settings), up+", and no host setting blocks the traffic", "change the setting as described: Sallyport does not change the host's own settings")
+	w.add(Wrong, firstFew(c.Settings), up+", and no host setting blocks the traffic",
+		"change the setting as described: Sallyport does not change the host's own settings")
 }
 
 // firstFew joins the first few texts into one line, and says how many more there are.
@@ -98,14 +102,16 @@ func firstFew(all []string) string { return escape.Few(all, "; ", 3) }
 // then drops its packets.
 func (w *walk) nodeProblems(c Common) {
 	if len(c.NodeProblems) > 0 {
-		w.add(Wrong, firstFew(c.NodeProblems), "a Node with the address of --node-ip", "correct the Node, or the flags --node-name and --node-ip")
+		w.add(Wrong, firstFew(c.NodeProblems), "a Node with the address of --node-ip",
+			"correct the Node, or the flags --node-name and --node-ip")
 	}
 }
 
 // readErrors adds a step if the agent or gateway could not read all of its kernel's state.
 func (w *walk) readErrors(c Common) {
 	if len(c.Errors) > 0 {
-		w.beginStep("kernel", c.Node).add(Unknown, firstFew(c.Errors), "a readable kernel state", "read the log of the agent or gateway")
+		w.beginStep("kernel", c.Node).add(Unknown, firstFew(c.Errors), "a readable kernel state",
+			"read the log of the agent or gateway")
 	}
 }
 

@@ -7,7 +7,8 @@ func (w *walk) limits(h Gateway) {
 	w.name = "limits"
 	switch {
 	case len(h.Rejections) > 0:
-		w.add(Wrong, firstFew(h.Rejections), "room for a new connection", "follow the advice in the message; `sallyport status` shows the pods with the most connections")
+		w.add(Wrong, firstFew(h.Rejections), "room for a new connection",
+			"follow the advice in the message; `sallyport status` shows the pods with the most connections")
 	case h.Limits.ConnectionsPerPod > 0:
 		w.ok("the pod is below the route's limit of %d connections", h.Limits.ConnectionsPerPod)
 	}

@@ -29,7 +29,8 @@ func (w *walk) probe() {
 	}
 	// p.Address is what the pod resolved the hostname to. If it is missing although the pod connected, the probe's image is old.
 	if p.Connected && w.Question.Host != "" && !p.Address.IsValid() {
-		w.add(Note, "the probe's image does not report which address the pod dialled", w.Question.Packet.Dst.String(), "give the current release with --probe-image, or trace an IP address")
+		w.add(Note, "the probe's image does not report which address the pod dialled",
+			w.Question.Packet.Dst.String(), "give the current release with --probe-image, or trace an IP address")
 	}
 	switch {
 	case !p.Connected:
@@ -56,7 +57,8 @@ func (w *walk) reportFailedProbe(p Probe, vip netip.Addr) {
 	fixFirewall := "check that the partner, and any firewall on the path, allows " + sourceText(vip)
 	switch protocol := w.Question.Packet.Protocol; {
 	case protocol == cluster.SCTP:
-		w.add(Unknown, "the probe cannot open SCTP associations", "a connection", "let the application connect, and trace without --probe")
+		w.add(Unknown, "the probe cannot open SCTP associations",
+			"a connection", "let the application connect, and trace without --probe")
 	case w.Question.Host != "" && !p.Address.IsValid():
 		w.add(Wrong, found, "a connection", "check that the pod can resolve "+w.Question.Host+w.ifPlainHosts("; with --netns /proc/PID/ns/net, the probe uses the resolver files of that process"))
 	case protocol == cluster.UDP && strings.HasSuffix(p.Error, "i/o timeout"): // most servers ignore the probe's datagram
@@ -86,11 +88,15 @@ func (w *walk) checkEcho(e Echo, vip netip.Addr) {
 		w.add(Note, fmt.Sprintf("the echo service's answer has the addresses %v, but not the VIP", e.PossibleSources), vip.String(),
 			"look for another NAT between the gateway and the service, or give --echo-url a service that answers with only its client's address")
 	case !e.SeenSource.IsValid() && len(e.PossibleSources) > 0:
-		w.add(Note, fmt.Sprintf("the echo service at %s does not count: the pod's routes do not give it the same VIP", e.Address.Addr()), sourceText(vip), fixRoute)
+		otherVIP := fmt.Sprintf("the echo service at %s does not count: the pod's routes do not give it the same VIP",
+			e.Address.Addr())
+		w.add(Note, otherVIP, sourceText(vip), fixRoute)
 	case !e.SeenSource.IsValid():
 		w.add(Note, "the echo service's answer has no address", "an address", fixService)
 	case !e.Address.IsValid():
-		w.add(Note, fmt.Sprintf("the echo service saw %s, but the probe's image does not report the service's address", e.SeenSource), sourceText(vip), "give the current release with --probe-image")
+		unreported := fmt.Sprintf("the echo service saw %s, but the probe's image does not report the service's address",
+			e.SeenSource)
+		w.add(Note, unreported, sourceText(vip), "give the current release with --probe-image")
 	case !vip.IsValid():
 		w.add(Note, saw, "", "")
 	case !e.EgressIP.IsValid():
@@ -116,7 +122,8 @@ func (w *walk) checkSeenSource(server string, seen, vip netip.Addr) {
 		w.add(Wrong, found, vip.String(), cure)
 	// The VIP is private, and the server saw a public address. If all else works, a NAT at the site is the likely cause.
 	case !private(seen) && w.sawWorkingConnection && !wrongBefore:
-		w.add(Note, fmt.Sprintf("%s, and the holder SNATs to the private VIP %s: a NAT at the site explains that", found, vip), "the public address that the site's NAT gives the VIP",
+		explained := fmt.Sprintf("%s, and the holder SNATs to the private VIP %s: a NAT at the site explains that", found, vip)
+		w.add(Note, explained, "the public address that the site's NAT gives the VIP",
 			fmt.Sprintf("check that the NAT always maps %s, and no other host, to %s, and give the partner that address", vip, seen))
 	default:
 		w.add(Wrong, found, vip.String(), cure+": the VIP is private, so a NAT at the site would explain it, and is no fault if the partner expects "+seen.String())

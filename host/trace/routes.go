@@ -45,9 +45,12 @@ func (w *walk) routes(view cluster.Snapshot, pod *cluster.Pod) {
 	for _, verdict := range cluster.Verdicts(view, pod, cluster.Packet{}) {
 		switch {
 		case !verdict.Exists:
-			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not exist or is invalid", verdict.SelectedBy, verdict.Route), "", "correct the annotation sallyport.dev/egress-routes")
+			missing := fmt.Sprintf("%s lists EgressRoute %s, which does not exist or is invalid", verdict.SelectedBy, verdict.Route)
+			w.add(Wrong, missing, "", "correct the annotation sallyport.dev/egress-routes")
 		case !verdict.AdmitsNamespace && verdict.SelectedBy != "":
-			w.add(Wrong, fmt.Sprintf("%s lists EgressRoute %s, which does not allow namespace %s", verdict.SelectedBy, verdict.Route, pod.Namespace), "", "remove the route from the annotation")
+			notAllowed := fmt.Sprintf("%s lists EgressRoute %s, which does not allow namespace %s",
+				verdict.SelectedBy, verdict.Route, pod.Namespace)
+			w.add(Wrong, notAllowed, "", "remove the route from the annotation")
 		case !verdict.AdmitsNamespace:
 			notAllowing = append(notAllowing, verdict.Route)
 		case verdict.SelectedBy == "":
@@ -80,7 +83,8 @@ func (w *walk) selectedBy(r cluster.Route, by string) {
 		}
 		destinations = append(destinations, text)
 	}
-	w.ok("EgressRoute %s selects the pod by %s, with VIP %s, for %s", r.Name, by, commaList(r.VIPs), cmp.Or(strings.Join(destinations, "; "), "no destination"))
+	w.ok("EgressRoute %s selects the pod by %s, with VIP %s, for %s",
+		r.Name, by, commaList(r.VIPs), cmp.Or(strings.Join(destinations, "; "), "no destination"))
 	if r.Reported.Pending { // Reported is the route's status, as the gateways wrote it
 		w.add(Note, "no gateway has reported on the current spec of EgressRoute "+r.Name, "", "if this lasts, tell the platform team")
 	}

@@ -126,7 +126,8 @@ func (w *walk) pod() bool {
 	view := w.Agent.View
 	switch {
 	case !view.Found && w.Question.Source().IsValid() && w.Agent.ApplyError == "":
-		w.add(Wrong, "no Pod has the address "+name, "a Pod with that address, or with its subnet", "attach the container to a network that a Pod stands for, or add a Pod to the manifests")
+		w.add(Wrong, "no Pod has the address "+name, "a Pod with that address, or with its subnet",
+			"attach the container to a network that a Pod stands for, or add a Pod to the manifests")
 	case !view.Found:
 		found := "Pod " + name + " is not in the agent's cluster state"
 		if w.Agent.ApplyError != "" {
@@ -134,7 +135,8 @@ func (w *walk) pod() bool {
 		}
 		w.add(Wrong, found, "the pod", "correct the name, or check --source; if the API server has the pod, read the agent's log to see why its state is stale")
 	case view.HostNetwork:
-		w.add(Wrong, "the pod uses hostNetwork", "an address of its own", "remove hostNetwork from the pod, or use the proxy: the node's own traffic is never steered")
+		w.add(Wrong, "the pod uses hostNetwork",
+			"an address of its own", "remove hostNetwork from the pod, or use the proxy: the node's own traffic is never steered")
 	case view.Ended:
 		w.add(Wrong, "the pod has ended", "a running pod", "trace a running pod")
 	case w.Agent.InterfaceGone:
@@ -143,7 +145,8 @@ func (w *walk) pod() bool {
 	case len(view.Addrs) == 0:
 		w.add(Wrong, "the pod has no address", "an address", "wait for it, or see the CNI's log")
 	case w.API != nil && !slices.Contains(w.API.Addrs, view.Addrs[0]):
-		w.add(Wrong, fmt.Sprintf("the agent has address %s for the pod, but the API server has %s", commaList(view.Addrs), commaList(w.API.Addrs)),
+		w.add(Wrong, fmt.Sprintf("the agent has address %s for the pod, but the API server has %s",
+			commaList(view.Addrs), commaList(w.API.Addrs)),
 			"the API server's address", "read the agent's log to see why its cluster state is stale")
 	case view.Disputed:
 		w.add(Wrong, fmt.Sprintf("another pod has address %s, too", view.Addr), "an address that only one pod has", disputedAddrFix)
@@ -154,7 +157,8 @@ func (w *walk) pod() bool {
 		}
 		w.ok("Pod %s has address %s", name, addrs)
 		if !w.Agent.Live {
-			w.add(Note, "the agent uses its saved cluster state, because --source is unavailable", "the current cluster state", "check the API server or the --source directory")
+			w.add(Note, "the agent uses its saved cluster state, because --source is unavailable",
+				"the current cluster state", "check the API server or the --source directory")
 		}
 		return true
 	}
@@ -194,11 +198,13 @@ func (w *walk) selection() bool {
 		w.beginStep("destination", w.Agent.Node).ok("EgressRoute %s matches %s, with VIP %s", view.Route, to, vip)
 		w.hostnameShadowed()
 		if p := w.Question.Packet; p.Protocol == cluster.TCP && p.Port == ftpPort {
-			w.add(Note, "port 21 is FTP, whose active mode does not work through a VIP: the server would have to connect to the pod", "passive mode",
+			w.add(Note, "port 21 is FTP, whose active mode does not work through a VIP: the server would have to connect to the pod",
+				"passive mode",
 				"configure the client for passive mode (PASV, EPSV), and add the server's passive ports to the route")
 		}
 		if w.Question.Packet.Protocol == cluster.SCTP {
-			w.add(Note, "SCTP associations are not replicated: when the VIP moves, they stall until the pod's next HEARTBEAT", "a short heartbeat interval",
+			w.add(Note, "SCTP associations are not replicated: when the VIP moves, they stall until the pod's next HEARTBEAT",
+				"a short heartbeat interval",
 				"lower net.sctp.hb_interval in the pod")
 		}
 		return true

@@ -261,7 +261,8 @@ func (v *View) runSaves(ctx context.Context) error {
 		// host the thread would wait long for a CPU, and so prolong the garbage collector's pauses.
 		priority.NotRealTime(func() { err = savedview.Save(v.file, s) })
 		if err != nil {
-			v.log.Error("cannot save the cluster state: a restart without --source would use an older state", "error", fmt.Errorf("save %s: %w", v.file, err))
+			v.log.Error("cannot save the cluster state: a restart without --source would use an older state",
+				"error", fmt.Errorf("save %s: %w", v.file, err))
 		}
 		pause = saveDelay(time.Since(began))
 		if err != nil && ctx.Err() == nil { // retry, because a quiet cluster may bring no other change

@@ -21,7 +21,9 @@ func Cover(targets []Target, except ...netip.Prefix) (prefixes []netip.Prefix) {
 
 // complement returns all other addresses of both families.
 func complement(of []netip.Prefix) []netip.Prefix {
-	return Cover([]Target{{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Except: of}, {CIDR: netip.PrefixFrom(netip.IPv6Unspecified(), 0), Except: of}})
+	return Cover([]Target{{CIDR: netip.PrefixFrom(netip.IPv4Unspecified(), 0), Except: of}, {
+		CIDR: netip.PrefixFrom(netip.IPv6Unspecified(), 0), Except: of,
+	}})
 }
 
 // Prefixes returns the fewest prefixes that cover the addresses from first to last.

@@ -24,7 +24,10 @@ func ParseAddress(body []byte) (Address, error) {
 	if len(body) < unix.SizeofIfAddrmsg {
 		return Address{}, ErrTruncated
 	}
-	a := Address{Bits: body[1], Flags: uint32(body[2]), Scope: body[3], Index: int(binary.NativeEndian.Uint32(body[4:])), Lifetime: ^uint32(0)}
+	a := Address{
+		Bits: body[1], Flags: uint32(body[2]), Scope: body[3],
+		Index: int(binary.NativeEndian.Uint32(body[4:])), Lifetime: ^uint32(0),
+	}
 	err := Attributes(body[unix.SizeofIfAddrmsg:], func(kind uint16, value []byte) error {
 		switch {
 		case kind == unix.IFA_LOCAL, kind == unix.IFA_ADDRESS && !a.Addr.IsValid(): // beside IFA_LOCAL, IFA_ADDRESS may be a peer's

@@ -18,7 +18,8 @@ const firstUnprivilegedPort = 1024
 // shows it. To EACCES for a privileged port it adds advice. It returns other errors unchanged. network is "udp" or "tcp".
 func PortTaken(err error, network string, port uint16) error {
 	if errors.Is(err, syscall.EACCES) && port < firstUnprivilegedPort {
-		return fmt.Errorf("%w: ports below %d need CAP_NET_BIND_SERVICE: choose a higher port, or add that capability", err, firstUnprivilegedPort)
+		return fmt.Errorf("%w: ports below %d need CAP_NET_BIND_SERVICE: choose a higher port, or add that capability",
+			err, firstUnprivilegedPort)
 	}
 	if !errors.Is(err, syscall.EADDRINUSE) {
 		return err

@@ -38,7 +38,9 @@ func ForwardedHops(from, to netip.Addr, index int, mark uint32) []Hop {
 
 func lookUp(to netip.Addr, selectors ...*nl.RtAttr) []Hop {
 	req := nl.NewNetlinkRequest(unix.RTM_GETROUTE, 0)
-	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{Family: inet.FamilyOf(to).AF(), Dst_len: uint8(to.BitLen()), Flags: unix.RTM_F_FIB_MATCH}})
+	req.AddData(&nl.RtMsg{RtMsg: unix.RtMsg{
+		Family: inet.FamilyOf(to).AF(), Dst_len: uint8(to.BitLen()), Flags: unix.RTM_F_FIB_MATCH,
+	}})
 	req.AddData(nl.NewRtAttr(unix.RTA_DST, to.AsSlice()))
 	for _, s := range selectors {
 		req.AddData(s)

@@ -60,7 +60,10 @@ const (
 
 // AddBlock creates the Block of a VIP. Call it before any Announcer.Claim.
 func (a *Announcer) AddBlock(v vip.VIP) *Block {
-	b := &Block{announcer: a, vip: v, changed: reconcile.NewSignal(), conflicts: map[netip.Addr]conflict{}, probed: map[netip.Addr]bool{}}
+	b := &Block{
+		announcer: a, vip: v, changed: reconcile.NewSignal(),
+		conflicts: map[netip.Addr]conflict{}, probed: map[netip.Addr]bool{},
+	}
 	b.loop = reconcile.New("block", a.log, b.listen)
 	b.loop.Failure = "cannot answer ARP or NDP for a block, will retry"
 	a.blocks[v.Addr] = b

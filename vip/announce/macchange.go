@@ -36,7 +36,8 @@ func (a *Announcer) announceNewMACs() {
 		if slices.EqualFunc(interfaceAddrs, c.interfaceAddrs, sameMAC) {
 			continue
 		}
-		a.log.Info("the MAC address of the VIP's interface changed, announcing the VIP again", "vip", c.vip.Addr, "interface", c.vip.Interface)
+		a.log.Info("the MAC address of the VIP's interface changed, announcing the VIP again",
+			"vip", c.vip.Addr, "interface", c.vip.Interface)
 		a.stopAnnouncing(c.vip)
 		a.startAnnouncing(c.vip, interfaceAddrs)
 	}

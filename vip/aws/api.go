@@ -83,7 +83,8 @@ func (r *errorResponse) Error() string {
 	case "UnauthorizedOperation":
 		return fmt.Sprintf("ec2:%s is not permitted: add it to the gateways' IAM policy: %s", r.action, message)
 	case "AuthFailure", "SignatureDoesNotMatch", "RequestExpired":
-		return fmt.Sprintf("ec2:%s: %s: check the credentials and this host's clock", r.action, r.Code) // the message may quote the request
+		return fmt.Sprintf("ec2:%s: %s: check the credentials and this host's clock",
+			r.action, r.Code) // the message may quote the request
 	}
 	return fmt.Sprintf("ec2:%s: %s: %s", r.action, r.Code, message)
 }

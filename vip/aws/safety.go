@@ -59,7 +59,8 @@ func (n networkInterface) checkAnchor(v vip.VIP) error {
 	case n.Primary == anchor && n.DeviceIndex == "0" && cmp.Or(n.Card, "0") == "0":
 		return vip.Unsafef("the anchor %s is the instance's primary address, so all of the node's traffic would use the VIP: attach a second network interface for the anchor", anchor)
 	case public != "" && public != v.Addr.String():
-		return vip.Unsafef("the anchor %s has the public address %s, which partners would see: disassociate that address from %s", anchor, public, n.ID)
+		return vip.Unsafef("the anchor %s has the public address %s, which partners would see: disassociate that address from %s",
+			anchor, public, n.ID)
 	case (tags[cniTag] != "" || strings.HasPrefix(n.Description, "aws-K8S-")) && tags[unmanagedTag] != "true":
 		return vip.Unsafef("the VPC CNI manages %s, and gives its addresses to pods: put the anchor on an interface with the tag %s=true", n.ID, unmanagedTag)
 	}
@@ -116,7 +117,8 @@ func (m *Mover) checkRoutes(ctx context.Context) error {
 	}
 	table := cmp.Or(own, main)
 	if table == nil {
-		return fmt.Errorf("%s has no route table that these credentials can see: allow ec2:DescribeRouteTables for all of %s", m.eni.Subnet, m.eni.VPC)
+		return fmt.Errorf("%s has no route table that these credentials can see: allow ec2:DescribeRouteTables for all of %s",
+			m.eni.Subnet, m.eni.VPC)
 	}
 	return table.check(m.eni.Subnet)
 }

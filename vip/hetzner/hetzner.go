@@ -37,7 +37,8 @@ func Open(v vip.VIP, server string) (*Mover, error) {
 	}
 	// An anchor is a private address that a cloud maps to the VIP by NAT. The error tells the gateway not to hold the VIP.
 	if v.Anchor.IsValid() {
-		return nil, vip.Unsafef("%s has the anchor %s, but Hetzner routes a Floating IP without NAT: remove anchor= from the VIP", v.Addr, v.Anchor)
+		return nil, vip.Unsafef("%s has the anchor %s, but Hetzner routes a Floating IP without NAT: remove anchor= from the VIP",
+			v.Addr, v.Anchor)
 	}
 	m := &Mover{vip: v, name: server, api: hcloud.NewClient(
 		hcloud.WithToken(token), hcloud.WithEndpoint(cmp.Or(os.Getenv("HCLOUD_ENDPOINT"), hcloud.Endpoint)), hcloud.WithApplication("sallyport", ""),
@@ -104,13 +105,15 @@ func (m *Mover) Move(ctx context.Context) error {
 // changes no field.
 func (m *Mover) CheckPermission(ctx context.Context) error {
 	if home, at := m.address.HomeLocation, m.server.Location; home != nil && at != nil && home.NetworkZone != at.NetworkZone {
-		return fmt.Errorf("the Floating IP is in the network zone %s, and the server %s in %s: run the gateways in the address's zone", home.NetworkZone, m.server.Name, at.NetworkZone)
+		return fmt.Errorf("the Floating IP is in the network zone %s, and the server %s in %s: run the gateways in the address's zone",
+			home.NetworkZone, m.server.Name, at.NetworkZone)
 	}
 	public := m.server.PublicNet
 	lacksIPv4 := m.vip.Addr.Is4() && public.IPv4.IsUnspecified()
 	lacksIPv6 := m.vip.Addr.Is6() && public.IPv6.IsUnspecified()
 	if lacksIPv4 || lacksIPv6 {
-		return fmt.Errorf("the server %s has no Primary IP of the type %s, which a Floating IP needs: assign one to the server", m.server.Name, m.address.Type)
+		return fmt.Errorf("the server %s has no Primary IP of the type %s, which a Floating IP needs: assign one to the server",
+			m.server.Name, m.address.Type)
 	}
 	_, _, err := m.api.FloatingIP.Update(ctx, &m.address, hcloud.FloatingIPUpdateOpts{})
 	if hcloud.IsError(err, hcloud.ErrorCodeLocked, hcloud.ErrorCodeConflict) { // the token was accepted

@@ -27,7 +27,8 @@ func (h *Host) addEarlyRoute(e InterfaceAddr) (cleanUp func(), err error) {
 	route := earlyRoute(e.Addr, e.Index)
 	if err := h.links.RouteAdd(route); err != nil && !errors.Is(err, unix.EEXIST) {
 		if errors.Is(err, unix.EACCES) {
-			return nil, fmt.Errorf("add %s on %s: IPv6 is off there: set the sysctl net.ipv6.conf.%s.disable_ipv6 to 0", e.Addr, e.Interface, e.Interface)
+			return nil, fmt.Errorf("add %s on %s: IPv6 is off there: set the sysctl net.ipv6.conf.%s.disable_ipv6 to 0",
+				e.Addr, e.Interface, e.Interface)
 		}
 		return nil, fmt.Errorf("add a local route for %s on %s: %w", e.Addr, e.Interface, err)
 	}

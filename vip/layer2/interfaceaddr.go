@@ -50,7 +50,9 @@ func (h *Host) InterfaceAddrs(v vip.VIP) ([]InterfaceAddr, error) {
 			return nil, err
 		}
 	}
-	interfaceAddrs := []InterfaceAddr{{Addr: v.Addr, Interface: v.Interface, Routed: v.Routed, Cloud: v.Cloud, PrefixRoute: v.Routed && !v.Cloud}}
+	interfaceAddrs := []InterfaceAddr{{
+		Addr: v.Addr, Interface: v.Interface, Routed: v.Routed, Cloud: v.Cloud, PrefixRoute: v.Routed && !v.Cloud,
+	}}
 	if v.Via.IsValid() {
 		interfaceAddrs = []InterfaceAddr{{Addr: v.Via, Interface: v.ViaInterface}, interfaceAddrs[0]}
 	}

@@ -31,7 +31,9 @@ func (h *Host) Solicit(index int, from, neighbour netip.Addr, dstMAC net.Hardwar
 	}
 	ownMAC := link.Attrs().HardwareAddr
 	if neighbour.Is6() {
-		return icmpv6{from: from, to: solicitedNode(neighbour), body: ndpBody(solicitation, 0, neighbour, sourceMAC, ownMAC)}.send(h, index)
+		return icmpv6{
+			from: from, to: solicitedNode(neighbour), body: ndpBody(solicitation, 0, neighbour, sourceMAC, ownMAC),
+		}.send(h, index)
 	}
 	frame := ARP(Request, ownMAC, from, nil, neighbour)
 	copy(frame, dstMAC)
@@ -171,7 +173,8 @@ func (a *AnswerListener) readNDP() (answers []Answer) {
 		if isSolicited && hasPacketInfo {
 			info := messages[0].Data
 			answers = append(answers, Answer{
-				Index: int(binary.NativeEndian.Uint32(info[16:])), From: netip.AddrFrom16([16]byte(b[8:])), To: netip.AddrFrom16([16]byte(info)),
+				Index: int(binary.NativeEndian.Uint32(info[16:])),
+				From:  netip.AddrFrom16([16]byte(b[8:])), To: netip.AddrFrom16([16]byte(info)),
 			})
 		}
 	}

@@ -31,8 +31,12 @@ type Relay struct{ ipv4, ipv6 *familyRelay }
 // New returns a Relay for the VIPs that have an interface here. port is the tunnel's UDP port.
 func New(h *layer2.Host, vips []vip.VIP, port uint16, log *slog.Logger) (*Relay, error) {
 	r := &Relay{
-		ipv4: &familyRelay{host: h, family: layer2.IPv4, name: "sally_relay", vips: vips, port: port, log: log, savedSizes: map[int]uint32{}},
-		ipv6: &familyRelay{host: h, family: layer2.IPv6, name: "sally_relay6", vips: vips, port: port, log: log, savedSizes: map[int]uint32{}},
+		ipv4: &familyRelay{
+			host: h, family: layer2.IPv4, name: "sally_relay", vips: vips, port: port, log: log, savedSizes: map[int]uint32{},
+		},
+		ipv6: &familyRelay{
+			host: h, family: layer2.IPv6, name: "sally_relay6", vips: vips, port: port, log: log, savedSizes: map[int]uint32{},
+		},
 	}
 	if err := errors.Join(r.ipv4.open(), r.ipv6.open()); err != nil {
 		return nil, errors.Join(err, r.Stop())

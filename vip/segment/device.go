@@ -223,7 +223,8 @@ func (s *Segment) ensureRoutes(sources []netip.Addr) (err error) {
 				plan.AddOnly = true // an earlier run's route stays until the source is known
 			default:
 				plan.Routes = append(plan.Routes, tunnel.Route{
-					Table: unix.RT_TABLE_MAIN, Dst: netip.PrefixFrom(v.Addr, v.Addr.BitLen()), Type: tunnel.Unicast, Device: s.name(), Src: sources[source],
+					Table: unix.RT_TABLE_MAIN, Dst: netip.PrefixFrom(v.Addr, v.Addr.BitLen()),
+					Type: tunnel.Unicast, Device: s.name(), Src: sources[source],
 				})
 			}
 		}

@@ -94,7 +94,8 @@ func (s *Segment) syncEntries(index int, m Members) error {
 // on returns the entry in netlink's form, for the device with the index.
 func (e fdbEntry) on(index int) *netlink.Neigh {
 	return &netlink.Neigh{
-		LinkIndex: index, Family: unix.AF_BRIDGE, State: netlink.NUD_PERMANENT, Flags: netlink.NTF_SELF, IP: e.to.AsSlice(), HardwareAddr: net.HardwareAddr(e.mac),
+		LinkIndex: index, Family: unix.AF_BRIDGE, State: netlink.NUD_PERMANENT,
+		Flags: netlink.NTF_SELF, IP: e.to.AsSlice(), HardwareAddr: net.HardwareAddr(e.mac),
 	}
 }
 

@@ -143,7 +143,9 @@ func planDestinations(plan cluster.Plan, h Host) (t *table, strays []Stray) {
 		for _, dst := range unroutable {
 			isRange := dst.Bits() > 0 && !dst.IsSingleIP()
 			partlyRoutable := len(unroutable) < len(r.Destinations) && isRange && h.HasRouteWithin(dst)
-			strays = append(strays, Stray{Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, PartlyRoutable: partlyRoutable, NoneRoutable: noneRoutable})
+			strays = append(strays, Stray{
+				Route: r.Name, VIP: r.VIP(), Interface: iface, Dst: dst, PartlyRoutable: partlyRoutable, NoneRoutable: noneRoutable,
+			})
 		}
 	}
 	return t, strays

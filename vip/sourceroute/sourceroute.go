@@ -37,7 +37,9 @@ func Routes(cfg tunnel.Config, family inet.Family, routes []Route, sources ...ne
 		p.Rules = []tunnel.Rule{{Family: family, InDevice: cfg.Device, Table: cfg.TableBase, Priority: cfg.UnmarkedPriority()}}
 	}
 	for _, source := range sources {
-		p.Rules = append(p.Rules, tunnel.Rule{Family: family, Src: netip.PrefixFrom(source, source.BitLen()), Table: cfg.TableBase, Priority: cfg.UnmarkedPriority()})
+		p.Rules = append(p.Rules, tunnel.Rule{
+			Family: family, Src: netip.PrefixFrom(source, source.BitLen()), Table: cfg.TableBase, Priority: cfg.UnmarkedPriority(),
+		})
 	}
 	return p
 }

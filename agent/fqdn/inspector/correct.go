@@ -150,7 +150,9 @@ func (c *inspection) hideUnknownTargets(set *addressSet) {
 func (c *inspection) fillTruncated(set *addressSet, addrs []netip.Addr) {
 	const ttl = 5
 	for _, addr := range addrs {
-		c.Answer, c.changed = append(c.Answer, addressRecord(dns.RR_Header{Name: set.owner + ".", Rrtype: set.kind, Class: dns.ClassINET, Ttl: ttl}, addr)), true
+		c.Answer, c.changed = append(c.Answer, addressRecord(dns.RR_Header{
+			Name: set.owner + ".", Rrtype: set.kind, Class: dns.ClassINET, Ttl: ttl,
+		}, addr)), true
 	}
 }
 

@@ -47,7 +47,10 @@ type Inspector struct {
 
 // New returns an Inspector that passes all responses until SetRoutes is called. It calls newAlias when Aliases has grown.
 func New(names Names, newAlias func()) *Inspector {
-	in := &Inspector{names: names, waitingSlots: semaphore.New(MostHeld, mostHeldForPod), Aliases: &Aliases{grown: newAlias}, Findings: &Findings{}}
+	in := &Inspector{
+		names: names, waitingSlots: semaphore.New(MostHeld, mostHeldForPod),
+		Aliases: &Aliases{grown: newAlias}, Findings: &Findings{},
+	}
 	in.destinations.Store(&podDestinations{})
 	return in
 }
@@ -216,7 +219,10 @@ func (c *inspection) neededLookups(sets []*addressSet) (claims []pendingLookup) 
 			}
 			n := c.names.Steered(m.route.VIP(), m.name)
 			// The claim leaves out the addresses that pods may already be given.
-			claim := dnscache.Claim{Name: m.name, Targets: m.chain[1:], Addrs: slices.DeleteFunc(slices.Clone(set.addrs), func(a netip.Addr) bool { return n.MayOffer(a, now) })}
+			claim := dnscache.Claim{
+				Name: m.name, Targets: m.chain[1:],
+				Addrs: slices.DeleteFunc(slices.Clone(set.addrs), func(a netip.Addr) bool { return n.MayOffer(a, now) }),
+			}
 			if m.chain[0] != m.name {
 				// The pod has asked for a CNAME target of the hostname, not for the hostname itself.
 				claim.Via = m.chain[0]

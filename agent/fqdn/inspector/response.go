@@ -47,7 +47,10 @@ func parse(message []byte) *response {
 			if err != nil || fields+10 > len(message) {
 				return r
 			}
-			header := dns.RR_Header{Name: name, Rrtype: u16(fields), Class: u16(fields + 2), Ttl: binary.BigEndian.Uint32(message[fields+4:]), Rdlength: u16(fields + 8)}
+			header := dns.RR_Header{
+				Name: name, Rrtype: u16(fields), Class: u16(fields + 2),
+				Ttl: binary.BigEndian.Uint32(message[fields+4:]), Rdlength: u16(fields + 8),
+			}
 			if at = fields + 10 + int(header.Rdlength); at > len(message) {
 				return r
 			}

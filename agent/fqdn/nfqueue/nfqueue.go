@@ -48,7 +48,9 @@ func (l *Listener) Seen() bool { return l.seen.Load() }
 // process listened.
 func (l *Listener) Run(ctx context.Context, bound func()) error {
 	// Without the GSO flag the kernel queues single segments with complete checksums, which a verdict can replace.
-	queue, err := nfqueue.Open(&nfqueue.Config{NfQueue: l.Queue.Number, MaxQueueLen: maxQueued, MaxPacketLen: maxPacket, Copymode: nfqueue.NfQnlCopyPacket})
+	queue, err := nfqueue.Open(&nfqueue.Config{
+		NfQueue: l.Queue.Number, MaxQueueLen: maxQueued, MaxPacketLen: maxPacket, Copymode: nfqueue.NfQnlCopyPacket,
+	})
 	if err != nil {
 		return fmt.Errorf("open NFQUEUE %d: %w", l.Queue.Number, err)
 	}

@@ -172,7 +172,8 @@ func (l *Searcher) Search(alsoSweep sweep.Scope) error {
 	}
 	toEnd := l.Judge(suspects, func(addr netip.Addr) bool { return local[addr] }, began)
 	for _, r := range l.NewReports() {
-		l.log.Warn("a connection has bypassed the VIP", "pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
+		l.log.Warn("a connection has bypassed the VIP",
+			"pod", r.Namespace+"/"+r.Name, "route", r.Route, "destination", r.Destination, "source", r.Source)
 	}
 	entries = slices.DeleteFunc(entries, func(e conntrack.Entry) bool { return !toEnd[uint64(e.ID())] || movesByItself(&e) })
 	// Open TCP connections get a reset, and the other entries are deleted.
@@ -248,7 +249,9 @@ func (l *Searcher) Describe(s *status.Status, _ cluster.Plan) {
 	s.WrongSourceConnections = total
 	for _, r := range reports {
 		s.Problems = append(s.Problems, r.Problem())
-		s.WrongSources = append(s.WrongSources, status.WrongSource{Namespace: r.Namespace, Name: r.Name, Route: r.Route, Destination: r.Destination, Source: r.Source})
+		s.WrongSources = append(s.WrongSources, status.WrongSource{
+			Namespace: r.Namespace, Name: r.Name, Route: r.Route, Destination: r.Destination, Source: r.Source,
+		})
 	}
 }
 

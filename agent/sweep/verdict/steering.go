@@ -19,7 +19,9 @@ type steering struct {
 
 // steeringOf returns what the plan would do if the entry's connection were opened now.
 func steeringOf(plan cluster.Plan, e *conntrack.Entry) steering {
-	pod, route, matched := plan.RouteFrom(e.Original.Src, cluster.Packet{Dst: e.Reply.Src, Protocol: cluster.Protocol(e.Original.Protocol), Port: e.Reply.SrcPort})
+	pod, route, matched := plan.RouteFrom(e.Original.Src, cluster.Packet{
+		Dst: e.Reply.Src, Protocol: cluster.Protocol(e.Original.Protocol), Port: e.Reply.SrcPort,
+	})
 	return steering{matched: matched, chosen: route.VIPFor(pod), pool: route.VIPs}
 }
 

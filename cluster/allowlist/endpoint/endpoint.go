@@ -138,7 +138,9 @@ func (e *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			leave := e.waiting.Acquire(from.Addr())
 			if leave == nil {
 				w.Header().Set("Retry-After", "1")
-				http.Error(w, fmt.Sprintf("too many long polls (the limit is %d, or %d from one address): use another gateway", maxWaiting, maxWaitingPerAddr), http.StatusServiceUnavailable)
+				why := fmt.Sprintf("too many long polls (the limit is %d, or %d from one address): use another gateway",
+					maxWaiting, maxWaitingPerAddr)
+				http.Error(w, why, http.StatusServiceUnavailable)
 				return
 			}
 			hasSlot = true

@@ -66,7 +66,8 @@ func (d *Dashboard) Pick(ctx context.Context) (Member, error) {
 		return m.Problem != "" || !isWanted
 	})
 	if len(members) == 0 && d.Gateway != "" {
-		return Member{}, fmt.Errorf("no running gateway is called %s or is on a node of that name: there are %s", d.Gateway, strings.Join(names, ", "))
+		return Member{}, fmt.Errorf("no running gateway is called %s or is on a node of that name: there are %s",
+			d.Gateway, strings.Join(names, ", "))
 	}
 	if len(members) == 0 {
 		return Member{}, fmt.Errorf("no gateway runs of %s: kubectl sallyport status shows why", strings.Join(names, ", "))
@@ -134,7 +135,9 @@ func (d *Dashboard) Serve(ctx context.Context, listener net.Listener) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /{$}", page)
 	mux.Handle("GET /events", page)
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx }}
+	server := &http.Server{
+		Handler: mux, ReadHeaderTimeout: 5 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx },
+	}
 	defer context.AfterFunc(ctx, func() { server.Close() })()
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		return fmt.Errorf("accept connections at %s: %w", listener.Addr(), err)

@@ -58,7 +58,10 @@ func DoctorAt(ctx context.Context, addrs []string, c Config) doctor.Report {
 	defer http.DefaultClient.CloseIdleConnections()
 	var targets []*doctorTarget
 	for _, e := range endpoints(addrs) {
-		targets = append(targets, &doctorTarget{program: "program", where: e.String(), at: e, get: func(ctx context.Context) ([]byte, error) { return e.get(ctx, "/doctor") }})
+		targets = append(targets, &doctorTarget{
+			program: "program", where: e.String(), at: e,
+			get: func(ctx context.Context) ([]byte, error) { return e.get(ctx, "/doctor") },
+		})
 	}
 	return examine(ctx, c, targets)
 }

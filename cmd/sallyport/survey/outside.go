@@ -40,7 +40,10 @@ func outsideMembers(pods []corev1.Pod) (members []Member) {
 	for name, all := range agents {
 		ready := slices.DeleteFunc(slices.Clone(all), func(m Member) bool { return !m.Ready })
 		via := slices.Concat(ready, slices.DeleteFunc(slices.Clone(all), func(m Member) bool { return m.Ready || m.Problem != "" }))
-		members = append(members, Member{Program: "gateway", Namespace: all[0].Namespace, Pod: name, Node: name, Outside: true, via: via[:min(len(via), maxAgentsTried)]})
+		members = append(members, Member{
+			Program: "gateway", Namespace: all[0].Namespace, Pod: name,
+			Node: name, Outside: true, via: via[:min(len(via), maxAgentsTried)],
+		})
 	}
 	return members
 }

@@ -111,7 +111,10 @@ func overview(members []Member, routes []v1alpha1.EgressRoute, extraProblems ...
 		r := summarizeRoute(&routes[i])
 		r.Partner = partners[r.Name]
 		if !statusIsCurrent {
-			r = Route{Name: r.Name, VIP: r.VIP, Pods: r.Pods, Accepted: "Unknown", Ready: "Unknown", Message: "no gateway is known to update its status"}
+			r = Route{
+				Name: r.Name, VIP: r.VIP, Pods: r.Pods, Accepted: "Unknown",
+				Ready: "Unknown", Message: "no gateway is known to update its status",
+			}
 		}
 		o.Routes = append(o.Routes, r)
 	}
@@ -240,7 +243,10 @@ func addresses(s v1alpha1.EgressRouteSpec) string {
 }
 
 func summarizeRoute(r *v1alpha1.EgressRoute) Route {
-	out := Route{Name: r.Name, VIP: addresses(r.Spec), Holder: r.Status.Holder, Pods: r.Status.Pods, Accepted: "Unknown", Ready: "Unknown"}
+	out := Route{
+		Name: r.Name, VIP: addresses(r.Spec), Holder: r.Status.Holder,
+		Pods: r.Status.Pods, Accepted: "Unknown", Ready: "Unknown",
+	}
 	for _, c := range r.Status.Conditions {
 		switch c.Type {
 		case v1alpha1.Accepted:

@@ -64,7 +64,8 @@ func (r release) undoAdvice(set *appsv1.StatefulSet) string {
 	stoppedSince, _ := strconv.Atoi(set.Annotations["sallyport.dev/stopped-since"])
 	switch working := r.lastWorkingRevision(stoppedSince); {
 	case voterCounts != nil && (votersSince == 0 || working < votersSince):
-		return fmt.Sprintf(", or reverse the change of the voters with the Helm values gateway.replicas=%s,gateway.previousReplicas=%s", voterCounts[2], voterCounts[1])
+		return fmt.Sprintf(", or reverse the change of the voters with the Helm values gateway.replicas=%s,gateway.previousReplicas=%s",
+			voterCounts[2], voterCounts[1])
 	case working > 0 && working < votersSince:
 		return ". Do not roll back: earlier revisions have other voters, so a VIP could get two holders"
 	case working > 0:

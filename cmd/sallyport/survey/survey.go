@@ -82,7 +82,8 @@ func FetchOverview(ctx context.Context, c Config, api Cluster, forwarder Forward
 	if refused := slices.IndexFunc(members, func(m Member) bool { return apierrors.IsForbidden(m.err) }); refused >= 0 &&
 		!slices.ContainsFunc(members, func(m Member) bool { return m.Status != nil }) {
 		m := members[refused]
-		return Overview{}, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in namespace %s", m.err, m.Namespace)
+		return Overview{}, fmt.Errorf("%w: you need RBAC permission to get and create pods/portforward in namespace %s",
+			m.err, m.Namespace)
 	}
 	helmRelease := c.release(ctx, api, members[0].Namespace, members)
 	ofProxies := c.proxyProblems(ctx, api, members[0].Namespace, forwarder)

@@ -106,7 +106,10 @@ func Trace(ctx context.Context, c Config, cluster Workloads, forwarder Forwarder
 	facts := gather(ctx, q, c.Timeout, targets)
 	facts.API = podInAPI
 	if podInAPI != nil && agents == 0 {
-		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Where: podInAPI.Node, Why: "no agent pod is on the node: check the DaemonSet's tolerations and node selector"})
+		facts.Silent = append(facts.Silent, trace.Silent{
+			Program: "agent", Where: podInAPI.Node,
+			Why: "no agent pod is on the node: check the DaemonSet's tolerations and node selector",
+		})
 	}
 	for _, t := range targets {
 		if apierrors.IsForbidden(t.err) {
@@ -154,7 +157,9 @@ func TraceAt(ctx context.Context, addrs []string, timeout time.Duration, q trace
 	} else if podNode := facts.Agent.View.Node; facts.Agent.View.Found && podNode != facts.Agent.Node {
 		// The pod is on another node than the agent that has answered.
 		facts.Agent = nil
-		facts.Silent = append(facts.Silent, trace.Silent{Program: "agent", Where: podNode, Why: "its address is not among " + strings.Join(addrs, ", ")})
+		facts.Silent = append(facts.Silent, trace.Silent{
+			Program: "agent", Where: podNode, Why: "its address is not among " + strings.Join(addrs, ", "),
+		})
 	}
 	return facts
 }

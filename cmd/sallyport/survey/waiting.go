@@ -56,7 +56,8 @@ func whyStopped(p *corev1.Pod, c corev1.ContainerStatus) string {
 	case ended != nil && ended.Reason == "OOMKilled":
 		return fmt.Sprintf("container %s ran out of memory: raise or remove its memory limit", c.Name)
 	case ended != nil && ended.ExitCode != 0:
-		return fmt.Sprintf("container %s exited with status %d: kubectl -n %s logs %s -c %[1]s shows why", c.Name, ended.ExitCode, p.Namespace, p.Name)
+		return fmt.Sprintf("container %s exited with status %d: kubectl -n %s logs %s -c %[1]s shows why",
+			c.Name, ended.ExitCode, p.Namespace, p.Name)
 	case waiting == nil || waiting.Reason == "PodInitializing":
 		return ""
 	case strings.Contains(waiting.Reason, "Image"):
@@ -64,5 +65,6 @@ func whyStopped(p *corev1.Pod, c corev1.ContainerStatus) string {
 	case waiting.Message != "":
 		return fmt.Sprintf("container %s waits (%s): %s", c.Name, waiting.Reason, waiting.Message)
 	}
-	return fmt.Sprintf("container %s waits (%s): kubectl -n %s describe pod %s shows why", c.Name, waiting.Reason, p.Namespace, p.Name)
+	return fmt.Sprintf("container %s waits (%s): kubectl -n %s describe pod %s shows why",
+		c.Name, waiting.Reason, p.Namespace, p.Name)
 }

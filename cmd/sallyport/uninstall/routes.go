@@ -61,7 +61,8 @@ func (u *Uninstall) markRoute(ctx context.Context, r *v1alpha1.EgressRoute) erro
 	for _, name := range []string{v1alpha1.Programmed, v1alpha1.Ready} {
 		changed = meta.SetStatusCondition(conditions, metav1.Condition{
 			Type: name, Status: metav1.ConditionFalse, ObservedGeneration: r.Generation,
-			Reason: "Uninstalled", Message: "an uninstall has removed the gateways: the route's pods use their node's IP once that node is clean",
+			Reason:  "Uninstalled",
+			Message: "an uninstall has removed the gateways: the route's pods use their node's IP once that node is clean",
 		}) || changed
 	}
 	if !changed {

@@ -38,7 +38,9 @@ func (c *Catcher) Bypassing(keep func(Bypassing) bool) (all []Bypassing, _ error
 		// Bits 32 to 47 of PortsAndProtocol are the peer's port, in network byte order.
 		var port [2]byte
 		binary.NativeEndian.PutUint16(port[:], uint16(f.PortsAndProtocol>>32))
-		b := Bypassing{Pod: f.Pod.addr(), To: netip.AddrPortFrom(f.Peer.addr(), binary.BigEndian.Uint16(port[:])), Opened: opened, key: f}
+		b := Bypassing{
+			Pod: f.Pod.addr(), To: netip.AddrPortFrom(f.Peer.addr(), binary.BigEndian.Uint16(port[:])), Opened: opened, key: f,
+		}
 		if opened != 0 && keep(b) { // 0 means that the pod has accepted the connection, and not opened it
 			all = append(all, b)
 		}

@@ -112,7 +112,8 @@ func (c *Catcher) load() error {
 	}
 	var fs unix.Statfs_t
 	if err := unix.Statfs(filepath.Dir(c.dir), &fs); err != nil || uint32(fs.Type) != unix.BPF_FS_MAGIC {
-		return fmt.Errorf("--bpf-dir %s: no BPF file system is mounted there: run mount -t bpf bpf /sys/fs/bpf on the node", filepath.Dir(c.dir))
+		return fmt.Errorf("--bpf-dir %s: no BPF file system is mounted there: run mount -t bpf bpf /sys/fs/bpf on the node",
+			filepath.Dir(c.dir))
 	}
 	spec, err := c.spec()
 	if err != nil {
@@ -133,7 +134,8 @@ func (c *Catcher) load() error {
 	}
 	kernel, memlockLimited := &catchObjects{}, liftMemlock() != nil
 	if err := spec.LoadAndAssign(kernel, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: c.dir}}); err != nil {
-		err = bpf.Explain(fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err), oldestKernel, "CONFIG_BPF_SYSCALL")
+		loadErr := fmt.Errorf("load the BPF programs that hand pods' packets to netfilter: %w", err)
+		err = bpf.Explain(loadErr, oldestKernel, "CONFIG_BPF_SYSCALL")
 		if memlockLimited && errors.Is(err, unix.EPERM) {
 			return fmt.Errorf("%w; on Linux 5.10 it also needs SYS_RESOURCE (Helm: agent.liftMemlock=true)", err)
 		}

@@ -46,7 +46,8 @@ func (m *mirror[K, V]) add(want map[K]V) error {
 			continue
 		}
 		if err := m.kernel.Put(k, v); err != nil {
-			return fmt.Errorf("put one of %d entries into the BPF map %s, which has room for %d: %w", len(want), m.kernel, m.kernel.MaxEntries(), err)
+			return fmt.Errorf("put one of %d entries into the BPF map %s, which has room for %d: %w",
+				len(want), m.kernel, m.kernel.MaxEntries(), err)
 		}
 		m.have[k] = v
 	}

@@ -53,7 +53,10 @@ func (f *Filters) Apply() error {
 		}
 		f.kernel = loaded
 	}
-	want := tc.Plan{ingress: {{Name: filterName, Program: f.kernel.SallyRestore}}, egress: {{Name: filterName, Program: f.kernel.SallyDisguise}}}
+	want := tc.Plan{
+		ingress: {{Name: filterName, Program: f.kernel.SallyRestore}},
+		egress:  {{Name: filterName, Program: f.kernel.SallyDisguise}},
+	}
 	for _, s := range []tc.Site{ingress, egress} { // ingress first, so that every rewritten packet can be restored
 		if err := (tc.Plan{s: want[s]}).Attach(hooks); err != nil {
 			return fmt.Errorf("%w (tc filters need %s)", err, tc.BuildOptions)

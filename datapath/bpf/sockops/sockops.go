@@ -75,7 +75,9 @@ func Attach(cgroup string, waits Waits) (*Program, error) {
 	if err := p.load(waits); err != nil {
 		return nil, explain(err)
 	}
-	p.link, err = link.AttachCgroup(link.CgroupOptions{Path: path, Attach: ebpf.AttachCGroupSockOps, Program: p.kernel.SallySynRetry})
+	p.link, err = link.AttachCgroup(link.CgroupOptions{
+		Path: path, Attach: ebpf.AttachCGroupSockOps, Program: p.kernel.SallySynRetry,
+	})
 	if err != nil {
 		return nil, errors.Join(explain(fmt.Errorf("attach a BPF program to %s: %w", path, err)), p.kernel.Close())
 	}

@@ -36,7 +36,9 @@ func (h Filters) placeholder() string { return h.Prefix + "place" }
 
 // Qdisc returns the qdisc that has the filters of the site's device.
 func (s Site) Qdisc() netlink.Qdisc {
-	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: s.Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT}}
+	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
+		LinkIndex: s.Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,
+	}}
 }
 
 // addQdisc adds a clsact qdisc, unless the device has one. It fails if the device has the older qdisc "ingress" instead. That has
@@ -120,7 +122,9 @@ func (h Filters) Put(s Site, p Program, _ func() bool) error {
 }
 
 func (h Filters) add(s Site, handle uint32, p Program) error {
-	attrs := netlink.FilterAttrs{LinkIndex: s.Index, Parent: s.parent(), Handle: handle, Priority: h.Priority, Protocol: unix.ETH_P_ALL}
+	attrs := netlink.FilterAttrs{
+		LinkIndex: s.Index, Parent: s.parent(), Handle: handle, Priority: h.Priority, Protocol: unix.ETH_P_ALL,
+	}
 	err := netlink.FilterAdd(&netlink.BpfFilter{FilterAttrs: attrs, Fd: p.FD(), Name: p.Name, DirectAction: true})
 	if !errors.Is(err, unix.EINVAL) {
 		return err
@@ -128,7 +132,8 @@ func (h Filters) add(s Site, handle uint32, p Program) error {
 	others, _ := s.Filters() // only to explain err
 	for _, f := range others {
 		if at := f.Attrs(); at.Priority == h.Priority && (f.Type() != "bpf" || at.Protocol != unix.ETH_P_ALL) {
-			return fmt.Errorf("a %s filter of other software has the tc priority %d: give that filter another priority", f.Type(), h.Priority)
+			return fmt.Errorf("a %s filter of other software has the tc priority %d: give that filter another priority",
+				f.Type(), h.Priority)
 		}
 	}
 	return err

@@ -37,7 +37,9 @@ func CiliumBypassPlan(cfg tunnel.Config, family inet.Family, sources, destinatio
 	exemptPriority, blockPriority, resumePriority := cfg.UnmarkedPriority()+1, cfg.UnmarkedPriority()+2, cfg.UnmarkedPriority()+3
 	// The kernel ignores a rule that jumps to a priority without a rule. So this placeholder, which no packet matches, occupies
 	// resumePriority.
-	addRule(&p, tunnel.Rule{Priority: resumePriority, Src: netip.PrefixFrom(unspecified, unspecified.BitLen()), InDevice: cfg.Device})
+	addRule(&p, tunnel.Rule{
+		Priority: resumePriority, Src: netip.PrefixFrom(unspecified, unspecified.BitLen()), InDevice: cfg.Device,
+	})
 	// Exempt the packets from the tunnel device, which a gateway on this host must forward.
 	addRule(&p, tunnel.Rule{Priority: exemptPriority, Goto: resumePriority, InDevice: cfg.Device})
 	// For a packet to a pod, rp_filter looks up the reverse direction, as if it came from Cilium's device. That must not be blocked.
@@ -46,7 +48,9 @@ func CiliumBypassPlan(cfg tunnel.Config, family inet.Family, sources, destinatio
 	// Exempt the host's own addresses. The sources may be the pods' CIDRs of the whole cluster, and may cover its nodes.
 	for _, a := range addrs {
 		if own, _ := netip.AddrFromSlice(a.IP); own.Unmap().IsGlobalUnicast() {
-			addRule(&p, tunnel.Rule{Priority: exemptPriority, Goto: resumePriority, Src: netip.PrefixFrom(own.Unmap(), own.Unmap().BitLen())})
+			addRule(&p, tunnel.Rule{
+				Priority: exemptPriority, Goto: resumePriority, Src: netip.PrefixFrom(own.Unmap(), own.Unmap().BitLen()),
+			})
 			uplinks[a.LinkIndex] = true
 		}
 	}

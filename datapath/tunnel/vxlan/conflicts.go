@@ -99,7 +99,8 @@ func (a *Applier) Conflicts() ([]cluster.Problem, error) {
 		}
 		for _, table := range slices.Sorted(maps.Keys(foreignRoutes)) {
 			report(cluster.RoutingTableClash, cluster.Object{Name: fmt.Sprintf("%s %d", tableNoun[family], table)}, "--table-base",
-				"has %d routes of other software, and is one of Sallyport's routing tables, %d to %d: choose other tables", foreignRoutes[table], firstTable, lastTable)
+				"has %d routes of other software, and is one of Sallyport's routing tables, %d to %d: choose other tables",
+				foreignRoutes[table], firstTable, lastTable)
 		}
 	}
 	return problems, nil

@@ -44,7 +44,10 @@ type key struct {
 func keyOf(r tunnel.Route) key { return key{r.Table, r.Dst, r.Metric} }
 
 // kernelTypes has the kernel's number for each type of route.
-var kernelTypes = [...]uint8{tunnel.Throw: unix.RTN_THROW, tunnel.Unicast: unix.RTN_UNICAST, tunnel.Prohibit: unix.RTN_PROHIBIT, tunnel.Multicast: unix.RTN_MULTICAST}
+var kernelTypes = [...]uint8{
+	tunnel.Throw: unix.RTN_THROW, tunnel.Unicast: unix.RTN_UNICAST,
+	tunnel.Prohibit: unix.RTN_PROHIBIT, tunnel.Multicast: unix.RTN_MULTICAST,
+}
 
 func kernelType(r tunnel.Route) uint8 {
 	if r.Remote.IsValid() {

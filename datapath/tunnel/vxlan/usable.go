@@ -21,7 +21,8 @@ func usablePart(plan tunnel.Plan) (tunnel.Plan, error) {
 		endsDiffer := r.Remote.IsValid() && r.Remote.Is6() != plan.Local.Is6()
 		switch {
 		case !plan.Family.Has(r.Dst.Addr()) || endsDiffer, r.Src.IsValid() && !plan.Family.Has(r.Src):
-			err = fmt.Errorf("route %s in table %d to tunnel end %s: not of the address family of this host's end, %s", r.Dst, r.Table, r.Remote, plan.Local)
+			err = fmt.Errorf("route %s in table %d to tunnel end %s: not of the address family of this host's end, %s",
+				r.Dst, r.Table, r.Remote, plan.Local)
 		case !r.Dst.IsValid() || r.Dst != r.Dst.Masked():
 			err = fmt.Errorf("route %s in table %d: not a network", r.Dst, r.Table)
 		case r.Table < plan.FirstTable || r.Table > plan.LastTable:

@@ -41,7 +41,8 @@ func (w *watch) follower() listwatch.Follower {
 			w.repair("possibly routes or ip rules (netlink events were lost)")
 		},
 		OnError: func(err error) {
-			w.applier.log.Warn("cannot watch interfaces, routes and ip rules for changes: they are checked at the next apply", "error", err)
+			w.applier.log.Warn("cannot watch interfaces, routes and ip rules for changes: they are checked at the next apply",
+				"error", err)
 		},
 	}
 }

@@ -189,7 +189,9 @@ func (j *Journal) writeLossAndPreface(now time.Time) (lines int, err error) {
 	j.numberDue = j.numberDue || j.prefaceDue
 	unreported := j.unreported > 0
 	if j.crashed || unreported {
-		r := audit.Record{Time: now, Event: audit.LostEvent, Gateway: j.cfg.Gateway, Lost: &j.unreported, Cause: "they could not be written"}
+		r := audit.Record{
+			Time: now, Event: audit.LostEvent, Gateway: j.cfg.Gateway, Lost: &j.unreported, Cause: "they could not be written",
+		}
 		if j.crashed {
 			r.Lost, r.Cause = nil, "the gateway ended before it had written them"
 		}

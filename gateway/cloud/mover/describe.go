@@ -16,7 +16,9 @@ func (m *Mover) describe() *status.Cloud {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.delivery.Report(m.now())
-	c := &status.Cloud{State: r.State, Since: m.since, Anchor: m.vip.Anchor, Checked: m.checked, Calls: map[string]map[string]uint64{}}
+	c := &status.Cloud{
+		State: r.State, Since: m.since, Anchor: m.vip.Anchor, Checked: m.checked, Calls: map[string]map[string]uint64{},
+	}
 	for verb, byAnswer := range m.calls {
 		c.Calls[verb] = maps.Clone(byAnswer)
 	}

@@ -42,7 +42,8 @@ type Mover struct {
 // newMover returns a Mover for a standby. vipCount is the number of the gateway's VIPs, which share one budget of API calls.
 func newMover(cfg Config, v vip.VIP, times vip.CloudTimes, vipCount int, call runner, log *slog.Logger) *Mover {
 	m := &Mover{
-		cfg: cfg, vip: v, times: times, call: call, lastCheck: newSavedCheck(cfg, v), log: log.With("vip", v.Addr), started: time.Now(), wake: reconcile.NewSignal(),
+		cfg: cfg, vip: v, times: times, call: call, lastCheck: newSavedCheck(cfg, v),
+		log: log.With("vip", v.Addr), started: time.Now(), wake: reconcile.NewSignal(),
 		kill: func() {}, state: vip.CloudUnknown, since: time.Now(), logged: map[vip.Verb]string{},
 		calls: map[string]map[string]uint64{
 			string(vip.Check): {string(vip.Yes): 0, string(vip.Elsewhere): 0, string(vip.Unsafe): 0, string(vip.Failed): 0},

@@ -34,7 +34,9 @@ type program struct {
 func newProgram(command []string, node string, environ []string) *program {
 	// The gateway's own settings are of no use to the program.
 	environ = slices.DeleteFunc(slices.Clone(environ), func(v string) bool { return strings.HasPrefix(v, "SALLYPORT_") })
-	return &program{command: command, node: node, timeout: runTimeout, environ: environ, redact: redactor(environ), slots: newSlots()}
+	return &program{
+		command: command, node: node, timeout: runTimeout, environ: environ, redact: redactor(environ), slots: newSlots(),
+	}
 }
 
 // run runs the mover with one verb, check or move. The string says why the run failed, or else has its warnings, in one line
@@ -100,7 +102,8 @@ func CheckCommand(command []string) error {
 		if cause := errors.Unwrap(err); cause != nil {
 			err = cause
 		}
-		return fmt.Errorf("--mover %s: %w: give an executable file by its path, or by a name in PATH (%s)", command[0], err, os.Getenv("PATH"))
+		return fmt.Errorf("--mover %s: %w: give an executable file by its path, or by a name in PATH (%s)",
+			command[0], err, os.Getenv("PATH"))
 	}
 	return nil
 }

@@ -41,7 +41,9 @@ type Resolver struct{ Servers []netip.AddrPort }
 // Resolve looks up a name's addresses. If there are none, it returns an error, and an Answer that has only the name's CNAME
 // targets.
 func (r Resolver) Resolve(ctx context.Context, name string, family dnscache.Family) (dnscache.Answer, error) {
-	queryTypes := map[dnscache.Family][]uint16{dnscache.BothFamilies: {dns.TypeA, dns.TypeAAAA}, dnscache.IPv4: {dns.TypeA}, dnscache.IPv6: {dns.TypeAAAA}}[family]
+	queryTypes := map[dnscache.Family][]uint16{
+		dnscache.BothFamilies: {dns.TypeA, dns.TypeAAAA}, dnscache.IPv4: {dns.TypeA}, dnscache.IPv6: {dns.TypeAAAA},
+	}[family]
 	results := make([]result, len(queryTypes))
 	var all sync.WaitGroup
 	for i, queryType := range queryTypes {

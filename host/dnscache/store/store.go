@@ -99,7 +99,8 @@ func New(cfg Config) *Store {
 	s := &Store{
 		Config: cfg, caches: map[netip.Addr]*dnscache.Cache{}, hosts: map[netip.Addr][]string{},
 		holderCaches: map[netip.Addr]dnscache.Cache{}, appliedCaches: map[netip.Addr]dnscache.Cache{},
-		version: uint64(time.Now().UnixNano()), appliedChanged: make(chan struct{}), hostsChanged: make(chan struct{}), silent: map[netip.Addr]silence{},
+		version: uint64(time.Now().UnixNano()), appliedChanged: make(chan struct{}),
+		hostsChanged: make(chan struct{}), silent: map[netip.Addr]silence{},
 	}
 	before, err := restore(cfg.File)
 	if err != nil {
@@ -263,7 +264,9 @@ func (s *Store) Applied() {
 	s.mu.Lock()
 	applying, transitions := s.applying, s.transitions
 	// The file's content, apart from the caches.
-	fileContent := stored{Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.applyingAwaited}
+	fileContent := stored{
+		Format: format, Transitions: transitions, Retired: s.retired, Evicted: s.evicted, Awaited: s.applyingAwaited,
+	}
 	fileContent.Own = maps.Clone(s.own)
 	// Compare the caches, the awaited hostnames, the agent's own results and the transitions with those that were saved last.
 	sameCaches := maps.EqualFunc(applying, s.appliedCaches, func(a, b dnscache.Cache) bool { return a.Equal(b) })

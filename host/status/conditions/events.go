@@ -163,7 +163,10 @@ func ChangedEvents(pods []cluster.Pod, before, now []Event) []Event {
 		case len(is[o]) > 0:
 			events = append(events, is[o]...)
 		case len(p.Addrs) > 0 && !p.Ended && !p.Terminating:
-			events = append(events, Event{Object: o, Reason: NotSteered, Action: "Steer", Note: "no EgressRoute selects the pod: new connections do not use a VIP"})
+			events = append(events, Event{
+				Object: o, Reason: NotSteered, Action: "Steer",
+				Note: "no EgressRoute selects the pod: new connections do not use a VIP",
+			})
 		}
 	}
 	return events

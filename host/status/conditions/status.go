@@ -62,7 +62,9 @@ func Changes(s ReplicaState, routes []Route, now time.Time) []Change {
 		}
 		withNewCount := r.Status
 		withNewCount.Pods = status.Pods
-		changes = append(changes, Change{Route: r, Status: status, Events: transitions(r, status), OnlyPodCount: withNewCount == status && r.Status.Pods > 0})
+		changes = append(changes, Change{
+			Route: r, Status: status, Events: transitions(r, status), OnlyPodCount: withNewCount == status && r.Status.Pods > 0,
+		})
 	}
 	slices.SortFunc(changes, func(a, b Change) int { return strings.Compare(a.Route.Name, b.Route.Name) })
 	return changes
@@ -212,7 +214,10 @@ func accepted(r Route, problems []cluster.Problem) Condition {
 	if r.Invalid != "" {
 		return Condition{Status: False, Reason: Invalid, Message: r.Invalid}
 	}
-	c := Condition{Status: True, Reason: Accepted, Message: fmt.Sprintf("the spec is valid, and gateways are configured to hold %s", addresses(r.VIPs))}
+	c := Condition{
+		Status: True, Reason: Accepted,
+		Message: fmt.Sprintf("the spec is valid, and gateways are configured to hold %s", addresses(r.VIPs)),
+	}
 	var messages []string
 	for _, p := range problems {
 		if p.Reason == cluster.UnknownVIP {
@@ -276,13 +281,16 @@ func (s ReplicaState) vipCondition(v status.VIP, consequence string) Condition {
 	}
 	switch {
 	case slices.Contains(s.Abandoned, v.Addr):
-		return notProgrammed(NoHolder, "no gateway holds %s, so %s: gateway %s has stopped without a successor", v.Addr, consequence, s.Name)
+		return notProgrammed(NoHolder, "no gateway holds %s, so %s: gateway %s has stopped without a successor",
+			v.Addr, consequence, s.Name)
 	case !v.Held && v.Holder != "": // another gateway holds it, and only that one knows more
 		return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("gateway %s holds %s", v.Holder, v.Addr)}
 	case v.ExcludedByNode && len(v.Voters) >= v.Quorum(): // the VIP is limited to other nodes, which v.Nodes names
-		return notProgrammed(NoHolder, "no gateway holds %s, so %s; it may be held %s: check the gateways on those nodes", v.Addr, consequence, v.Nodes)
+		return notProgrammed(NoHolder, "no gateway holds %s, so %s; it may be held %s: check the gateways on those nodes",
+			v.Addr, consequence, v.Nodes)
 	case !v.Held && v.WhyIneligible != "" && !v.ExcludedByNode:
-		return notProgrammed(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s", v.Addr, consequence, s.Name, v.WhyIneligible)
+		return notProgrammed(NoHolder, "no gateway holds %s, so %s; gateway %s reports: %s",
+			v.Addr, consequence, s.Name, v.WhyIneligible)
 	case !v.Held && len(v.Voters) < v.Quorum():
 		return notProgrammed(NoHolder, "no gateway holds %s, so %s: gateway %s reaches %d of the %d gateways needed for a quorum; check the other gateways and the network between them",
 			v.Addr, consequence, s.Name, len(v.Voters), v.Quorum())
@@ -297,7 +305,10 @@ func (s ReplicaState) vipCondition(v status.VIP, consequence string) Condition {
 	case v.Cloud != nil && len(v.Cloud.Problems) > 0:
 		return cloudCondition(v)
 	}
-	return Condition{Status: True, Reason: Programmed, Message: fmt.Sprintf("node %s holds %s and has applied the SNAT rules", s.Node, v.Addr)}
+	return Condition{
+		Status: True, Reason: Programmed,
+		Message: fmt.Sprintf("node %s holds %s and has applied the SNAT rules", s.Node, v.Addr),
+	}
 }
 
 // cloudCondition reports the first problem of a VIP's mover, the command that calls the cloud's API. A mover that fails does no

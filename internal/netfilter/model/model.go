@@ -114,7 +114,8 @@ func (w walk) matches(m nf.Match) bool {
 	}
 	modelled := nf.Match{
 		In: m.In, NotIn: m.NotIn, NotOut: m.NotOut, Received: m.Received, HostZone: m.HostZone, State: m.State, Direction: m.Direction,
-		Mark: m.Mark, DNATed: m.DNATed, SNATed: m.SNATed, BeforeSNAT: m.BeforeSNAT, SrcNet: m.SrcNet, SrcSet: m.SrcSet, NotSrcSet: m.NotSrcSet,
+		Mark: m.Mark, DNATed: m.DNATed, SNATed: m.SNATed, BeforeSNAT: m.BeforeSNAT,
+		SrcNet: m.SrcNet, SrcSet: m.SrcSet, NotSrcSet: m.NotSrcSet,
 		Dst: m.Dst, DstNet: m.DstNet, Protocol: m.Protocol, DstPort: m.DstPort,
 	}
 	if !reflect.DeepEqual(m, modelled) {

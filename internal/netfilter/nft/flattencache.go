@@ -39,7 +39,10 @@ type encodedClass struct {
 }
 
 func newFlattenCache() *flattenCache {
-	return &flattenCache{seed: maphash.MakeSeed(), current: map[uint64]flatTargets{}, buffers: map[string]elements{}, queryRules: map[queryRuleKey][]kernelRule{}}
+	return &flattenCache{
+		seed: maphash.MakeSeed(), current: map[uint64]flatTargets{},
+		buffers: map[string]elements{}, queryRules: map[queryRuleKey][]kernelRule{},
+	}
 }
 
 // largeSet is the number of elements from which a set's buffer is kept for reuse. Smaller sets come and go with routes, and

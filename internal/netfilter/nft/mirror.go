@@ -90,7 +90,9 @@ func (m *mirror) subscribe() (err error) {
 	if err := m.connect(); err != nil || m.socket != nil {
 		return err
 	}
-	m.socket, err = netlink.Open(netlink.Config{Protocol: unix.NETLINK_NETFILTER, Groups: 1 << (unix.NFNLGRP_NFTABLES - 1), ReceiveBuffer: m.bufferSize})
+	m.socket, err = netlink.Open(netlink.Config{
+		Protocol: unix.NETLINK_NETFILTER, Groups: 1 << (unix.NFNLGRP_NFTABLES - 1), ReceiveBuffer: m.bufferSize,
+	})
 	if err != nil {
 		return fmt.Errorf("subscribe to changes of the rules: %w", err)
 	}

@@ -63,7 +63,8 @@ func (a *Applier) takeOwnership(m *mirror) {
 	tx.AddTable(m.table, wire.Owner|wire.Persist)
 	err := m.conn.Commit(&tx)
 	if m.owned = err == nil; err != nil && !errors.Is(err, unix.EPERM) { // EPERM: another Sallyport process owns the table
-		a.log.Warn("cannot take ownership of the nftables table: other software can remove it, and Sallyport then restores it", "table", m.table.String(), "error", err)
+		a.log.Warn("cannot take ownership of the nftables table: other software can remove it, and Sallyport then restores it",
+			"table", m.table.String(), "error", err)
 	}
 }
 

@@ -35,7 +35,9 @@ func (a *Applier) Pending(_ context.Context, t netfilter.Table, about []netip.Ad
 	var out []netfilter.Pending
 	// add reports a difference. set is true if it is in a set, and false if it is in the table or a chain.
 	add := func(set bool, kind, name, format string, args ...any) {
-		out = append(out, netfilter.Pending{Set: set, Object: fmt.Sprintf("%s %s %s %s", kind, f, t.Name, name), Text: fmt.Sprintf(format, args...)})
+		out = append(out, netfilter.Pending{
+			Set: set, Object: fmt.Sprintf("%s %s %s %s", kind, f, t.Name, name), Text: fmt.Sprintf(format, args...),
+		})
 	}
 	if have.flags&^(wire.Owner|wire.Persist) != 0 { // the only other table flag is NFT_TABLE_F_DORMANT
 		add(false, "table", "", "is dormant")

@@ -74,7 +74,9 @@ const firstPortRegister, lastPortRegister = firstRegister + 4, firstRegister + 8
 
 // SNAT translates the source address.
 func (f Family) SNAT(to Field) Statement {
-	return All(to.load(firstRegister), fromExprs(&expr.NAT{Type: expr.NATTypeSourceNAT, Family: uint32(f), RegAddrMin: firstRegister}))
+	return All(to.load(firstRegister), fromExprs(&expr.NAT{
+		Type: expr.NATTypeSourceNAT, Family: uint32(f), RegAddrMin: firstRegister,
+	}))
 }
 
 // SNATWithPorts translates the source address, and the source port to one from first to last.
@@ -93,7 +95,9 @@ func (f Family) DNAT(to netip.AddrPort) Statement {
 
 // KeepDestination DNATs the connection to the destination that it already has, so that no later NAT chain can change it.
 func (f Family) KeepDestination() Statement {
-	return All(f.Dst().load(firstRegister), fromExprs(&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister}))
+	return All(f.Dst().load(firstRegister), fromExprs(&expr.NAT{
+		Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister,
+	}))
 }
 
 // DNATBy translates the destination to a map's value, which is an address and a port. The port lands in the register after the
@@ -103,7 +107,9 @@ func (f Family) DNATBy(value Field) Statement {
 }
 
 func (f Family) dnat(portRegister uint32) Statement {
-	return fromExprs(&expr.NAT{Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister, RegProtoMin: portRegister, Specified: true})
+	return fromExprs(&expr.NAT{
+		Type: expr.NATTypeDestNAT, Family: uint32(f), RegAddrMin: firstRegister, RegProtoMin: portRegister, Specified: true,
+	})
 }
 
 // Forward sends the packet to a neighbour on the interface with that index. It is valid only in a table of family netdev.

@@ -27,7 +27,10 @@ func AddrNotLocal(a netip.Addr) Statement {
 		offset = 24
 	}
 	setDst := func(register uint32) Statement {
-		return fromExprs(&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: register, Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: uint32(a.BitLen() / 8)})
+		return fromExprs(&expr.Payload{
+			OperationType: expr.PayloadWrite, SourceRegister: register,
+			Base: expr.PayloadBaseNetworkHeader, Offset: offset, Len: uint32(a.BitLen() / 8),
+		})
 	}
 	return All(
 		IP(inet.FamilyOf(a)).Dst().load(saved), Value(Addr(a)).load(firstRegister), setDst(firstRegister),

@@ -106,8 +106,12 @@ func Transport(offset, size int) Field {
 
 var (
 	// The last argument is nft's number for saddr or daddr in that header.
-	srcExpression = map[Family]string{IPv4: typeofData(payloadExpression, ipHeader, 11), IPv6: typeofData(payloadExpression, ip6Header, 8)}
-	dstExpression = map[Family]string{IPv4: typeofData(payloadExpression, ipHeader, 12), IPv6: typeofData(payloadExpression, ip6Header, 9)}
+	srcExpression = map[Family]string{
+		IPv4: typeofData(payloadExpression, ipHeader, 11), IPv6: typeofData(payloadExpression, ip6Header, 8),
+	}
+	dstExpression = map[Family]string{
+		IPv4: typeofData(payloadExpression, ipHeader, 12), IPv6: typeofData(payloadExpression, ip6Header, 9),
+	}
 )
 
 // Src returns the source address of a packet of IPv4 or IPv6, or the sender's IP address in ARP.
@@ -142,7 +146,10 @@ func (f Family) original(key uint32) Field {
 
 // Value returns a constant.
 func Value(raw string) Field {
-	return Field{typ: bytesType(len(raw)), load: func(r uint32) Statement { return fromExprs(&expr.Immediate{Register: r, Data: []byte(raw)}) }}
+	return Field{
+		typ:  bytesType(len(raw)),
+		load: func(r uint32) Statement { return fromExprs(&expr.Immediate{Register: r, Data: []byte(raw)}) },
+	}
 }
 
 // RandomBelow returns a number from 0 to n-1, drawn at random for each packet.
@@ -170,7 +177,9 @@ func (f Field) Masked(mask string) Field { return f.Bits(mask, string(make([]byt
 // Hash returns a number from 0 to n-1 that depends on the field and the seed alone.
 func (f Field) Hash(n, seed uint32) Field {
 	return f.then(numberType, func(r uint32) expr.Any {
-		return &expr.Hash{SourceRegister: r, DestRegister: r, Length: f.typ.nft.Bytes, Modulus: n, Seed: seed, Type: expr.HashTypeJenkins}
+		return &expr.Hash{
+			SourceRegister: r, DestRegister: r, Length: f.typ.nft.Bytes, Modulus: n, Seed: seed, Type: expr.HashTypeJenkins,
+		}
 	})
 }
 

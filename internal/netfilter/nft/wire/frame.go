@@ -32,7 +32,9 @@ func MAC(a net.HardwareAddr) string { return string(a) }
 func macField(offset uint32) Field {
 	f := payload(expr.PayloadBaseLLHeader, int(offset), MACType)
 	f.store = func(r uint32) Statement {
-		return fromExprs(&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: r, Base: expr.PayloadBaseLLHeader, Offset: offset, Len: 6})
+		return fromExprs(&expr.Payload{
+			OperationType: expr.PayloadWrite, SourceRegister: r, Base: expr.PayloadBaseLLHeader, Offset: offset, Len: 6,
+		})
 	}
 	return f
 }
@@ -92,5 +94,7 @@ func rewriteQuoted(offset uint32, from netip.Prefix, to netip.Addr) Statement {
 
 // LimitMSS lowers the MSS option of a TCP packet. It never raises it.
 func LimitMSS(mss uint16) Statement {
-	return All(Value(Big16(mss)).load(firstRegister), fromExprs(&expr.Exthdr{SourceRegister: firstRegister, Op: expr.ExthdrOpTcpopt, Type: unix.TCP_MAXSEG, Offset: 2, Len: 2}))
+	return All(Value(Big16(mss)).load(firstRegister), fromExprs(&expr.Exthdr{
+		SourceRegister: firstRegister, Op: expr.ExthdrOpTcpopt, Type: unix.TCP_MAXSEG, Offset: 2, Len: 2,
+	}))
 }

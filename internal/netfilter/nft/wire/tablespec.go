@@ -18,7 +18,10 @@ type TableSpec struct {
 // ReplaceTable puts an empty table in the place of one that may exist. It adds the table before it deletes it, because deleting a
 // missing table would fail the whole transaction.
 func (tx *Transaction) ReplaceTable(t Table) {
-	w := &TableSpec{Chains: map[string]Hook{}, Rules: map[string][]string{}, Sets: map[string]Set{}, Elements: map[string][]Element{}, Counters: map[string]Counts{}}
+	w := &TableSpec{
+		Chains: map[string]Hook{}, Rules: map[string][]string{}, Sets: map[string]Set{},
+		Elements: map[string][]Element{}, Counters: map[string]Counts{},
+	}
 	if tx.tableSpecs == nil {
 		tx.tableSpecs = map[Table]*TableSpec{}
 	}
