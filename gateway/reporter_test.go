@@ -15,7 +15,9 @@ import (
 
 func TestAnAuditWithoutALogIsRemarkedInTheConditions(t *testing.T) {
 	vips := []netip.Addr{netip.MustParseAddr("192.0.2.10")}
-	r := &Gateway{desired: &desiredState{}, mirror: &replication.Mirror{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{{Name: "payments", VIPs: vips, RouteOptions: cluster.RouteOptions{Audit: true}}}}}
+	r := &Gateway{desired: &desiredState{}, mirror: &replication.Mirror{}, plan: cluster.Plan{Routes: []cluster.PlannedRoute{
+		{Name: "payments", VIPs: vips, RouteOptions: cluster.RouteOptions{Audit: true}},
+	}}}
 	r.parts = []part.Part{r.replicationPart()}
 	state := conditions.ReplicaState{Applied: true, Plan: r.plan, VIPs: []status.VIP{{Addr: vips[0], Holder: "a", Held: true}}, Problems: r.reportedProblems()}
 	changes := conditions.Changes(state, []conditions.Route{{Name: "payments", VIPs: vips}}, time.Unix(0, 0))

@@ -22,7 +22,8 @@ func tenants(nodes int) cluster.Plan {
 	for i := range byte(20) {
 		name := fmt.Sprint("tenant-", i)
 		s.Routes = append(s.Routes, cluster.Route{
-			Name: name, RouteOptions: cluster.RouteOptions{Exclusive: true}, VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}},
+			Name: name, RouteOptions: cluster.RouteOptions{Exclusive: true},
+			VIPs: []netip.Addr{netip.MustParseAddr("192.0.2.10")}, Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}},
 		})
 		s.Pods = append(s.Pods, cluster.Pod{Name: name, Node: "n0", Annotated: true, Annotation: name, Addrs: []netip.Addr{netip.AddrFrom4([4]byte{10, 0, 0, i})}})
 	}

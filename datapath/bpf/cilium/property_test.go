@@ -66,7 +66,10 @@ var (
 // anyPlan returns routes and pods. Pods 0 to 7 are in the node's range, and pod 8 is outside it.
 func anyPlan(t *rapid.T, family inet.Family) (plan cluster.Plan, h cluster.UnknownPodRanges) {
 	for i := range rapid.IntRange(1, 3).Draw(t, "routes") {
-		r := cluster.PlannedRoute{Name: fmt.Sprint("r", i), VIPs: []netip.Addr{addrIn(family, 0, 10)}, RouteOptions: cluster.RouteOptions{FailOpen: rapid.Bool().Draw(t, "open"), Exclusive: rapid.IntRange(0, 3).Draw(t, "exclusive") == 0}}
+		r := cluster.PlannedRoute{
+			Name: fmt.Sprint("r", i), VIPs: []netip.Addr{addrIn(family, 0, 10)},
+			RouteOptions: cluster.RouteOptions{FailOpen: rapid.Bool().Draw(t, "open"), Exclusive: rapid.IntRange(0, 3).Draw(t, "exclusive") == 0},
+		}
 		for range rapid.IntRange(1, 3).Draw(t, "destinations") {
 			d := cluster.Destination{CIDR: anyPrefix(t, family)}
 			if except := anyPrefix(t, family); except.Bits() > d.CIDR.Bits() && d.CIDR.Contains(except.Addr()) {
