@@ -41,7 +41,7 @@ func (l *listFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&l.kubeconfig, "kubeconfig", "", "with --nodes: kubeconfig file; default: the same as kubectl's")
 	f.StringVar(&l.context, "context", "", "with --nodes: kubeconfig context; default: the current context")
 	f.StringSliceVar(&l.addressTypes, "node-address", []string{"InternalIP"}, "with --nodes: address types to list: InternalIP, ExternalIP or both")
-	f.StringSliceVar(&l.within, "within", nil, "accept only addresses in these CIDRs; default: any")
+	f.StringSliceVar(&l.within, "within", nil, "accept only addresses in these CIDRs, which sync requires for plain HTTP to another host; default: any")
 }
 
 // A listSource can be followed for changes, or asked once.

@@ -38,6 +38,10 @@ only with --adopt.`,
 			}
 			source, within, err := l.resolve(cmd.Flags(), "allowlist", log)
 			errs := []error{err}
+			if gateways, is := source.(*syncer.Gateways); is && len(l.within) == 0 && gateways.ForgeableURL() != "" {
+				errs = append(errs, fmt.Errorf("--url %s: a forged answer over plain HTTP could open the firewall to any address: "+
+					"give --within with the VIPs' CIDRs, or use https", gateways.ForgeableURL()))
+			}
 			var sets allowlist.Sets
 			switch {
 			case (nft == "") == (ipset == ""): // both or neither

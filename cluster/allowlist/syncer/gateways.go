@@ -29,6 +29,8 @@ const (
 	maxBackoff = 5 * time.Second
 	// maxAnswerBytes is how much of an answer is read.
 	maxAnswerBytes = 16 << 20
+	// maxRedirects is the limit of net/http, which a CheckRedirect replaces.
+	maxRedirects = 10
 )
 
 // Gateways gets the allowlist (the VIPs that an external firewall must allow) from the gateways of one cluster, over HTTP. It
@@ -75,8 +77,31 @@ func NewGateways(urls []string, caFile string, log *slog.Logger) (*Gateways, err
 		}
 		t.TLSClientConfig = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 	}
-	g.client = &http.Client{Transport: t}
+	g.client = &http.Client{Transport: t, CheckRedirect: checkRedirect}
 	return g, errors.Join(errs...)
+}
+
+// checkRedirect keeps a request for an https URL on TLS.
+func checkRedirect(next *http.Request, earlier []*http.Request) error {
+	switch {
+	case earlier[0].URL.Scheme == "https" && next.URL.Scheme != "https":
+		return errors.New("it redirects to plain HTTP: correct the reverse proxy")
+	case len(earlier) >= maxRedirects:
+		return errors.New("it redirects in a loop: correct the reverse proxy")
+	}
+	return nil
+}
+
+// ForgeableURL returns a URL for which anybody on the network path could answer, or "" if there is none.
+func (g *Gateways) ForgeableURL() string {
+	for _, text := range g.urls {
+		u, _ := url.Parse(text) // NewGateways has checked it
+		local := u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
+		if u.Scheme != "https" && !local {
+			return u.Redacted()
+		}
+	}
+	return ""
 }
 
 // Fetch gets the list once. It asks one gateway after another until one returns a list without a Doubt. If none does, Fetch

@@ -210,3 +210,20 @@ func TestURLsThatAreNone(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestARedirectDoesNotLeaveTLS(t *testing.T) {
+	plain := newGateway(t, httptest.NewServer, "192.0.2.10")
+	front := httptest.NewTLSServer(http.RedirectHandler(plain.URL+endpoint.Path+"?format=json", http.StatusFound))
+	defer front.Close()
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: front.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	g, err := NewGateways([]string{front.URL}, ca, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if list, err := g.Fetch(t.Context()); err == nil || !strings.Contains(err.Error(), "redirects to plain HTTP") {
+		t.Errorf("got %v, %v", list, err)
+	}
+}
