@@ -69,6 +69,12 @@ func NewSource(client *Client, node string) *Source {
 		if node != "" {
 			route.Reported = objects.Reported(r) // the route's status, which an agent needs for its pods' events
 		}
+		if len(errs) == 0 {
+			return route, nil
+		}
+		if blocked, blocks := objects.Salvage(r.Name, r.Spec); blocks {
+			route = cluster.Route{Name: r.Name, NamespaceSelector: blocked.NamespaceSelector, PodSelector: &blocked.PodSelector, Destinations: blocked.Destinations}
+		}
 		return route, errs
 	})
 	s.pods = newTable("Pod", s.changed, func(obj any) (cluster.Pod, field.ErrorList) {
@@ -204,8 +210,19 @@ func (s *Source) needsServices(routes []cluster.Route, nodes []cluster.Node, pod
 	return own >= 0 && cluster.MayHairpin(routes, nodes[own], pods)
 }
 
+// invalidRoutes returns the routes that have never been valid, as far as they block their pods.
+func (s *Source) invalidRoutes() (invalid []cluster.InvalidRoute) {
+	for _, r := range s.routes.rejected() {
+		if r.PodSelector != nil {
+			invalid = append(invalid, cluster.InvalidRoute{Name: r.Name, NamespaceSelector: r.NamespaceSelector, PodSelector: *r.PodSelector, Destinations: r.Destinations})
+		}
+	}
+	return invalid
+}
+
 // view combines all tables into a Snapshot. It returns false while they are incomplete or implausible.
 func (s *Source) view() (cluster.Snapshot, bool) {
+	invalid := s.invalidRoutes() // first, so that a route that is corrected meanwhile is not missing from both lists
 	routes, problems, routesRead := s.routes.values()
 	pods, podProblems, podsRead := s.pods.values()
 	namespaces, namespaceProblems, namespacesRead := s.namespaces.values()
@@ -228,7 +245,7 @@ func (s *Source) view() (cluster.Snapshot, bool) {
 	}
 	problems = slices.Concat(problems, podProblems, namespaceProblems, nodeProblems, serviceProblems)
 	view := cluster.Snapshot{
-		Routes: routes, Pods: pods, Namespaces: namespaces, Nodes: nodes, Services: services, Problems: cluster.SortProblems(problems),
+		Routes: routes, Invalid: invalid, Pods: pods, Namespaces: namespaces, Nodes: nodes, Services: services, Problems: cluster.SortProblems(problems),
 	}
 	if ranges := s.serviceRanges.Load(); ranges != nil {
 		view.ServiceRanges = *ranges

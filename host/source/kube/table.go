@@ -184,6 +184,18 @@ func (t *table[T]) value(key cache.ObjectName) (value T) {
 	return value
 }
 
+// rejected returns what convert has made of the objects that have had no valid version.
+func (t *table[T]) rejected() (values []T) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := range t.rows {
+		if !t.rows[i].valid {
+			values = append(values, t.rows[i].value)
+		}
+	}
+	return values
+}
+
 // Resync implements cache.ReflectorStore.
 func (t *table[T]) Resync() error { return nil }
 

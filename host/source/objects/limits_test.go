@@ -108,6 +108,30 @@ func TestARouteOfTooManyPiecesIsRefusedInAWord(t *testing.T) {
 	}
 }
 
+func TestARouteOfTooManyPiecesBlocksWiderOnes(t *testing.T) {
+	nested := wide(512, 0, 1)
+	for i := range nested.Spec.Destinations {
+		nested.Spec.Destinations[i].CIDR = fmt.Sprintf("100.0.0.0/%d", 16-i%2)
+	}
+	for want, r := range map[string]*v1alpha1.EgressRoute{
+		"8 of 100.0.0.0/16, 63 exceptions, 32 ports": wide(8, 63, 32),
+		"8 of 100.0.0.0/16, 64 exceptions, 0 ports":  wide(8, 64, 32),
+		"64 of 100.0.0.0/16, 0 exceptions, 0 ports":  wide(64, 64, 32),
+		"1 of 100.0.0.0/15, 0 exceptions, 0 ports":   nested,
+	} {
+		r.Spec.PodSelector = &metav1.LabelSelector{}
+		blocked, blocks := Salvage(r.Name, r.Spec)
+		if !blocks {
+			t.Errorf("nothing is blocked, want %s", want)
+			continue
+		}
+		first := blocked.Destinations[0]
+		if got := fmt.Sprintf("%d of %s, %d exceptions, %d ports", len(blocked.Destinations), first.CIDR, len(first.Except), len(first.Ports)); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
 func TestInternKeepsAFewMegabytesAtMost(t *testing.T) {
 	in := NewIntern()
 	for i := range 10_000 {
