@@ -2,10 +2,15 @@ package kube_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/await"
+	testcluster "github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/host/source/kube"
 	"github.com/sallyport/sallyport/host/view"
 )
@@ -128,4 +133,27 @@ func TestAServerWithoutNodesIsNotBelieved(t *testing.T) {
 	await.True(t, "it is believed again", func() bool {
 		return routes(v.last()) == "" && nodes(v.last()) == "n2" && nodes(late.last()) == "n2" && len(v.Problems()) == 0
 	})
+}
+
+// A restored etcd counts its revisions from those of the backup. The API server accepts a watch from a later one, and is silent.
+func TestARestoredEtcdIsListedAgain(t *testing.T) {
+	api := admin(t)
+	api.addNode(t, 1)
+	addRoute(t, "payments", "192.0.2.10", "203.0.113.0/24")
+	data := filepath.Join(server.Dir, "etcd")
+	backup := filepath.Join(t.TempDir(), "etcd")
+	must(t, os.CopyFS(backup, os.DirFS(data)))
+	v := watch(t, server.Kubeconfig, "n1") // early, because client-go does not resume a watch that was short and had no event
+	await.True(t, "the first view", func() bool { return routes(v.last()) == "payments" })
+	for i := range 200 { // more revisions than the API server's start writes
+		api.patch(t, "nodes", "", "n1", fmt.Sprintf(`{"metadata":{"labels":{"write":"%d"}}}`, i))
+	}
+	addRoute(t, "lost", "192.0.2.11", "198.51.100.0/24")
+	must(t, api.addPod(t.Context(), pod("lost", "n1"), "10.244.1.2", "10.0.0.1"))
+	await.True(t, "the later objects", func() bool { return routes(v.last()) == "lost payments" && pods(v.last()) == "lost@n1" })
+
+	up := down(t)
+	must(t, errors.Join(server.Kill(testcluster.Etcd), os.RemoveAll(data), os.CopyFS(data, os.DirFS(backup)), server.Start(testcluster.Etcd)))
+	up()
+	await.True(t, "the backup's state", func() bool { return routes(v.last()) == "payments" && pods(v.last()) == "" && len(v.Problems()) == 0 })
 }

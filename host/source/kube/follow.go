@@ -42,6 +42,7 @@ func follow(ctx context.Context, r resource, store cache.ReflectorStore, errs *w
 	if r.paged != nil {
 		inner.ListWithContextFunc = inPages(inner.ListWithContextFunc, r.paged)
 	}
+	inner = detectRestores(r, inner)
 	key := r.plural + " " + r.namespace + " " + r.labels // identifies this watch in errs
 	outer := &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
