@@ -30,7 +30,8 @@ const wholeProxy = `
   users: proxy-users
   certificate: proxy-tls
   expose: {port: 3128}
-  forwards: {15432: "db.partner.example:5432"}`
+  forwards: {15432: "db.partner.example:5432"}
+  forwardFrom: [192.0.2.0/24]`
 
 func TestAProxyIsAnOrdinarySelectedPod(t *testing.T) {
 	objects := render(t, proxies(t, wholeProxy)...)
@@ -76,7 +77,7 @@ func TestAProxyIsAnOrdinarySelectedPod(t *testing.T) {
 		"[map[name:SALLYPORT_NAMESPACE valueFrom:map[fieldRef:map[fieldPath:metadata.namespace]]] map[name:SALLYPORT_POD_IP valueFrom:map[fieldRef:map[fieldPath:status.podIPs]]]]" {
 		t.Errorf("the environment has %s", env)
 	}
-	if given["--internal-cidr"] != "10.96.0.0/12,192.0.2.10/32" || given["--forward"] != "15432=db.partner.example:5432" {
+	if given["--internal-cidr"] != "10.96.0.0/12,192.0.2.10/32" || given["--forward"] != "15432=db.partner.example:5432" || given["--forward-from"] != "192.0.2.0/24" {
 		t.Errorf("arguments %q", args)
 	}
 	if ports := text(find(t, objects, "Service", name), "spec", "ports"); !strings.Contains(ports, "port:3128") || !strings.Contains(ports, "port:15432") {

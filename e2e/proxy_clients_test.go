@@ -59,7 +59,7 @@ class Client {
 func TestAProxyServesWhatIsInUse(t *testing.T) {
 	t.Parallel()
 	w := startFor(t, lab.Options{Nodes: 2, GatewayNodes: []int{2}}, families)
-	p := w.startProxy(1, "payments", "--forward", "15432=203.0.113.5:8080")
+	p := w.startProxy(1, "payments", "--forward", "15432=203.0.113.5:8080", "--forward-from", "0.0.0.0/0")
 	twin := &lab.Proxy{Addr: netip.AddrPortFrom(lab.Twin(p.Addr.Addr()), p.Addr.Port())}
 	for _, at := range []*lab.Proxy{p, twin} {
 		for _, protocol := range []string{"http", "socks5"} {

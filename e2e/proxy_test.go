@@ -226,6 +226,36 @@ callbacks: [{from: [203.0.113.5/32], ports: [{port: 443}]}]
 	w.noLeak()
 }
 
+func TestAForwardServesOnlyPermittedPods(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, lab.Options{IPv4Only: true, Nodes: 2, GatewayNodes: []int{1}})
+	late, err := w.AddPod(lab.PodSpec{Name: "late", Node: 2, Unlisted: true})
+	w.must(err)
+	_, err = w.AddPod(lab.PodSpec{Name: "never-listed", Node: 2, Unlisted: true})
+	w.must(err)
+	w.begin()
+	p := w.startProxy(1, "payments", "--forward", "15432="+netip.AddrPortFrom(partner, lab.TCPPort).String())
+	w.seenEventually(selected(1), partner, theVIP)
+	greeted := func(from string, meanwhile func()) error {
+		conn, err := w.Dial(from, netip.AddrPortFrom(p.Addr.Addr(), 15432), await.Limit)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+		w.must(conn.SetDeadline(time.Now().Add(await.Limit)))
+		meanwhile()
+		_, err = tunnelled{conn, bufio.NewReader(conn)}.greeted()
+		return err
+	}
+	w.must(greeted(unselected(2), func() {}))
+	w.must(greeted(late.Name, func() { w.must(w.Manifests.WritePod(late.Manifest())) }))
+	for _, client := range []string{lab.NodeName(2), "never-listed"} {
+		if err := greeted(client, func() {}); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("%s is not reset: %v", client, err)
+		}
+	}
+}
+
 // The kubelet reports a pod's address after the pod has started. A node's clients can have an address of its pod CIDR.
 func TestAForwardWaitsForTheAddressOfAStartingPod(t *testing.T) {
 	t.Parallel()
@@ -241,7 +271,7 @@ func TestAForwardWaitsForTheAddressOfAStartingPod(t *testing.T) {
 	_, err = w.AddPod(lab.PodSpec{Name: "no-pod", Node: 2, Unlisted: true})
 	w.must(err)
 	w.begin()
-	p := w.startProxy(1, "payments", "--forward", "15432="+netip.AddrPortFrom(partner, lab.TCPPort).String())
+	p := w.startProxy(1, "payments", "--forward", "15432="+netip.AddrPortFrom(partner, lab.TCPPort).String(), "--forward-from", "0.0.0.0/0")
 	w.seenEventually(selected(1), partner, theVIP)
 	dial := func(from string) tunnelled {
 		conn, err := w.Dial(from, netip.AddrPortFrom(p.Addr.Addr(), 15432), await.Limit)

@@ -24,7 +24,7 @@ const (
 	Unsupported       Reason = "unsupported" // a request that it does not serve
 	BadCredentials    Reason = "password"    // a wrong name or password
 	NotAllowed        Reason = "destination" // the route does not have the target
-	NamespaceDenied   Reason = "namespace"   // the route does not permit the client's namespace (only for forwards)
+	NamespaceDenied   Reason = "namespace"   // the client is no pod of a permitted namespace (only for forwards)
 	NotReady          Reason = "route"       // the route is missing or cannot be used
 	Full              Reason = "full"        // too many connections are being proxied, or have sent no request
 	Unresolved        Reason = "name"        // the target's name does not resolve

@@ -45,6 +45,7 @@ func Read(view cluster.Snapshot, route, namespace string) (*Allowed, error) {
 	}, nil)
 	allowed := &Allowed{Route: route, Forbidden: plan.Excluded, KnownAddrs: knownAddrs(view)}
 	allowed.DeniedPods, allowed.DeniedPodStarting = deniedPods(view, view.Routes[i].NamespaceSelector)
+	allowed.PermittedPods = permittedPods(view, allowed.DeniedPods)
 	// These are the namespaces of denied pods whose Namespace object is missing. Their labels may yet permit the pods.
 	allowed.UnknownNamespaces = map[string]bool{}
 	for _, name := range allowed.DeniedPods {
@@ -93,6 +94,22 @@ func deniedPods(view cluster.Snapshot, selector cluster.Selector) (denied map[ne
 		}
 	}
 	return denied, starting
+}
+
+// permittedPods returns a map that is true for the addresses that running pods have for themselves, and that are not denied.
+func permittedPods(view cluster.Snapshot, denied map[netip.Addr]string) map[netip.Addr]bool {
+	permitted := map[netip.Addr]bool{}
+	for i := range view.Pods {
+		p := &view.Pods[i]
+		if p.HostNetwork || p.Ended {
+			continue
+		}
+		for _, addr := range p.Addrs {
+			_, isDenied := denied[addr]
+			permitted[addr] = !isDenied
+		}
+	}
+	return permitted
 }
 
 // knownAddrs returns a map that is true for the addresses of all nodes, and of all pods that have not ended.

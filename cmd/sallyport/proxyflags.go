@@ -35,7 +35,7 @@ type proxyFlags struct {
 	listen, http                 string
 	users, certificate           string
 	anyone                       bool
-	forwards                     []string
+	forwards, forwardFrom        []string
 	maxTunnels                   int
 	idle, linger, drain          time.Duration
 }
@@ -53,7 +53,8 @@ func (p *proxyFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&p.users, "users", "", "directory with one file per user, named after the user and containing the password, such as a mounted Secret; reloaded on change")
 	f.BoolVar(&p.anyone, "anyone", false, "allow every client that reaches the port, without a password")
 	f.StringVar(&p.certificate, "certificate", "", "directory with tls.crt and tls.key, for clients that connect to the proxy over TLS; reloaded on change")
-	f.StringSliceVar(&p.forwards, "forward", nil, "forward a port to one fixed destination, without a password, except for the pods of namespaces that the route does not permit: PORT=HOST:PORT")
+	f.StringSliceVar(&p.forwards, "forward", nil, "forward a port to one fixed destination, without a password, for the pods of namespaces that the route permits: PORT=HOST:PORT")
+	f.StringSliceVar(&p.forwardFrom, "forward-from", nil, "CIDRs of further clients of --forward, such as nodes; default: none, or all with --anyone")
 	f.IntVar(&p.maxTunnels, "tunnels", 2000, "maximum number of open tunnels")
 	f.DurationVar(&p.idle, "idle", time.Hour, "close a tunnel that has been idle for this long")
 	f.DurationVar(&p.linger, "linger", 0, "how long to accept new clients after SIGTERM, while the Service's endpoints are updated")
@@ -86,6 +87,11 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 	errs = append(errs, err)
 	internalCIDRs, err := parsePrefixes("--internal-cidr", p.internalCIDRs)
 	errs = append(errs, err)
+	otherClients, err := parsePrefixes("--forward-from", p.forwardFrom)
+	errs = append(errs, err)
+	if p.anyone && len(otherClients) == 0 { // they reach the same destinations by CONNECT
+		otherClients = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
+	}
 	var podIPs []netip.Addr
 	for _, text := range p.podIPs {
 		addr, err := netip.ParseAddr(text)
@@ -101,7 +107,7 @@ func (p *proxyFlags) resolve(records io.Writer, log *slog.Logger) (*resolvedProx
 	if err := os.MkdirAll(p.stateDir, 0o755); err != nil {
 		return nil, fmt.Errorf("--state-dir: %w", err)
 	}
-	routeView := &proxyView{route: p.route, namespace: p.namespace, internal: internalCIDRs, pod: podIPs, log: log}
+	routeView := &proxyView{route: p.route, namespace: p.namespace, internal: internalCIDRs, pod: podIPs, otherClients: otherClients, log: log}
 	routeView.view = view.NewView(source, p.stateDir, "proxy", routeView.changed, log)
 	cfg.Allowed = routeView.get
 	routeView.server = server.New(cfg)

@@ -19,6 +19,7 @@ type proxyView struct {
 	route, namespace string         // the EgressRoute that the proxy enforces, and the proxy's own namespace
 	internal         []netip.Prefix // further CIDRs of the cluster, which no route matches
 	pod              []netip.Addr   // the addresses of this proxy's pod
+	otherClients     []netip.Prefix // the clients of forwards that need not be permitted pods
 	view             *view.View     // the cached cluster state
 	server           *server.Server
 	log              *slog.Logger
@@ -46,6 +47,7 @@ func (a *proxyView) changed() {
 	view.Internal = slices.Concat(view.Internal, a.internal)
 	allowed, err := proxy.Read(view, a.route, a.namespace)
 	if err == nil {
+		allowed.OtherClients = a.otherClients
 		err = allowed.CheckPodCIDRs(a.pod)
 	}
 	a.mu.Lock()

@@ -10,11 +10,10 @@ import (
 	"github.com/sallyport/sallyport/proxy"
 )
 
-// A forward (a listener of the proxy with a fixed target) refuses the pods of namespaces that may not use it. It identifies a
-// client's pod by its source address. But the kubelet reports a pod's address only after the pod has started. A forward cannot
-// refuse all unknown addresses: a node's own processes can have an unlisted address in the pod CIDR too, such as that of
-// flannel's device. So the forward delays a client with an unknown address, until the view (the cached cluster state) has the
-// address or maxDelay has passed.
+// A forward (a listener of the proxy with a fixed target) serves the pods of the namespaces that may use it. It identifies a
+// client's pod by its source address. But the kubelet reports a pod's address only after the pod has started. So the forward delays
+// a client with an unknown address, until the view (the cached cluster state) has the address or maxDelay has passed. Some
+// addresses never become known: a node's own processes can have one in the pod CIDR too, such as that of flannel's device.
 
 const (
 	// maxDelay is how long after an address's first connection its clients may wait.
@@ -60,11 +59,11 @@ func (d *delayedClients) forget(allowed *proxy.Allowed) {
 	})
 }
 
-// awaitView delays a client that may be a starting pod of a namespace without permission.
+// awaitView delays a client that may be a starting pod.
 func (s *Server) awaitView(client netip.Addr) {
 	for {
 		allowed, err := s.cfg.Allowed()
-		if err != nil || !allowed.MayBeDeniedPod(client) || time.Now().After(s.delayed.until(client)) || !reconcile.Pause(s.tunnelsCtx, viewPollEvery) {
+		if err != nil || !allowed.MayBeNewPod(client) || time.Now().After(s.delayed.until(client)) || !reconcile.Pause(s.tunnelsCtx, viewPollEvery) {
 			return
 		}
 	}

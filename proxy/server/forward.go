@@ -7,8 +7,8 @@ import (
 )
 
 // A forward is a listener of the proxy with a fixed target. It has no password, so it checks the namespace of the pod that has
-// the client's address: when the client connects, and again whenever the cluster state changes. Only a known pod can be
-// refused. A tunnel here is a client's proxied connection, not the VXLAN tunnel.
+// the client's address: when the client connects, and again whenever the cluster state changes.
+// A tunnel here is a client's proxied connection, not the VXLAN tunnel.
 
 // checkForwardClient returns why the client may not use a forward, or nil.
 func (s *Server) checkForwardClient(client netip.Addr) *proxy.Refusal {
@@ -16,11 +16,10 @@ func (s *Server) checkForwardClient(client netip.Addr) *proxy.Refusal {
 	if err != nil { // no cluster state yet; openTarget reports that to the client
 		return nil
 	}
-	refusal := allowed.CheckForwardClient(client)
-	if refusal != nil {
-		s.denied.note(allowed.DeniedPods[client]) // remember the pod's namespace, to report it
+	if namespace, denied := allowed.DeniedPods[client]; denied {
+		s.denied.note(namespace) // to report it
 	}
-	return refusal
+	return allowed.CheckForwardClient(client)
 }
 
 // Recheck resets the open tunnels of forwards whose clients Config.Allowed now excludes. A new pod of a denied namespace can

@@ -94,6 +94,9 @@ spec:
             {{- range $port, $to := $p.forwards }}
             - {{ printf "--forward=%v=%s" $port $to | quote }}
             {{- end }}
+            {{- with $p.forwardFrom }}
+            - {{ join "," . | printf "--forward-from=%s" | quote }}
+            {{- end }}
             - --tunnels={{ int (dig "tunnels" 2000 $p) }}
             - --idle={{ dig "idle" "1h" $p }}
             - --linger=5s
