@@ -133,3 +133,18 @@ func TestWhoInstallsByAPageHasANamespaceThatTakesThePods(t *testing.T) {
 		t.Errorf("only %d pages install", seen)
 	}
 }
+
+// Argo CD gives Helm the cluster's APIs, but no access to its objects.
+func TestRenderingForCiliumNeedsItsValues(t *testing.T) {
+	for options, refused := range map[string]bool{
+		"":                                       true,
+		"-f " + chart + "/platforms/cilium.yaml": false,
+		"--set detectPlatform=false":             false,
+		"--is-upgrade":                           false, // as helm diff renders a release
+	} {
+		_, err := rendering(t, append(strings.Fields(options), "--api-versions", "cilium.io/v2/CiliumNode")...)
+		if (err != nil) != refused || (refused && !strings.Contains(err.Error(), "platforms/cilium.yaml")) {
+			t.Errorf("%q: got %v, want a refusal: %t", options, err, refused)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/lab"
 	"github.com/sallyport/sallyport/e2e/lab/cilium"
@@ -152,6 +154,29 @@ func TestADataPlaneThatCannotBeSteeredIsNamed(t *testing.T) {
 				f.then(w)
 			}
 		})
+	}
+}
+
+// With the chart's defaults, as after helm template, the agent cannot learn a hostname's addresses from the pods' DNS responses.
+func TestAHostnameFailsClosedBesideUndetectedCilium(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, lab.Options{Cilium: lab.CiliumDefault, IPv4Only: true, Nodes: 2, GatewayNodes: []int{1}, Env: []string{
+		"SALLYPORT_BPF_DIR=", "SALLYPORT_MARK_MASK=0x1f00", "SALLYPORT_RULE_PRIORITY=95", "SALLYPORT_TUNNEL_DEVICE=sally0",
+	}})
+	w.must(w.Manifests.WriteRoute("payments", `{vip: 192.0.2.10, namespaceSelector: {}, destinations: [{host: "*.pay.example"}]}`))
+	w.must(w.StartAll())
+	// The error follows the rules. An agent that is waiting for the holder's addresses blocks the pod anyway.
+	w.await(func() error {
+		s := w.status(lab.Agent, 2)
+		awaitsAddrs := slices.ContainsFunc(s.Problems, func(p cluster.Problem) bool { return p.Reason == cluster.NotResolved })
+		if awaitsAddrs || !strings.Contains(s.Apply.Error, "platforms/cilium.yaml") {
+			return fmt.Errorf("the last apply has ended with %q, and the problems are %v", s.Apply.Error, s.Problems)
+		}
+		return nil
+	})
+	w.sees(unselected(2), lab.PublicAddr, w.NodeIP(2))
+	if as, err := w.SeenAs(selected(2), lab.PublicAddr, lostAfter); err == nil {
+		t.Errorf("a new address of the hostname sees the pod as %s", as)
 	}
 }
 

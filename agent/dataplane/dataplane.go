@@ -131,6 +131,11 @@ func (d *Plane) marksClash() bool {
 	return d.hasCilium && d.cfg.Tunnel.Marks.SlotBits()&ciliumMarks != 0
 }
 
+// MissesDNS reports whether Cilium runs, and the agent cannot learn a hostname's addresses from the pods' DNS responses.
+func (d *Plane) MissesDNS() bool {
+	return d.marksClash() || (d.hasCilium && !d.bpfLoaded)
+}
+
 // Catch records which packets of one address family the BPF programs must return to netfilter, and tells node about the programs.
 // hairpin has the connections from this node's pods to a VIP's inbound ports, and r the DNS responses that the agent inspects.
 func (d *Plane) Catch(node *steer.Node, hairpin cluster.Hairpin, r steer.Responses) {
@@ -274,7 +279,7 @@ func (d *Plane) RouteProblems() (problems []cluster.Problem) {
 		}
 		message := fmt.Sprintf("the agent cannot steer the pods on Node %s: %v", d.cfg.Node, why)
 		if (d.blocking || d.marksClash()) && len(r.Hosts) > 0 {
-			message += "; until then, connections to an FQDN destination's new addresses use the node's IP"
+			message += "; until then, an FQDN destination's new addresses use the node's IP wherever eBPF takes the packets past netfilter"
 		}
 		if d.blocking && r.Exclusive {
 			message += "; with eBPF host routing, exclusive is not enforced on that node"
