@@ -36,6 +36,9 @@ func TestEachFieldOfTheSpecIsFrozenOrEditable(t *testing.T) {
 func TestOwnersChangeNoOtherObject(t *testing.T) {
 	with := render(t, tenants(crmTenant)...)
 	for _, o := range render(t, tenantVIPs...) {
+		if o.GetKind() == "ValidatingAdmissionPolicy" && o.GetName() == "egress-sallyport-services" {
+			continue // it names the owners
+		}
 		if !slices.ContainsFunc(with, func(w unstructured.Unstructured) bool { return reflect.DeepEqual(w, o) }) {
 			t.Errorf("%s %s changes", o.GetKind(), o.GetName())
 		}

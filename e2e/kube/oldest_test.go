@@ -53,5 +53,6 @@ func TestTheOldestKubernetesTakesTheChart(t *testing.T) {
 	t.Run("an agent releases its own node and changes nothing else", s.releasesItsNode)
 	t.Run("objects in use are not deleted", s.refusesDeletions)
 	t.Run("a pod with hostNetwork cannot name a route", s.refusesHostNetwork)
+	t.Run("a Service gets no VIP and no node port past its route", s.guardsServices)
 	t.Run("a policy without its agents holds no node", s.letsGoWithoutAgents)
 }

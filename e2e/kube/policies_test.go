@@ -20,7 +20,7 @@ const startupTaint = "startup-taint.cluster-autoscaler.kubernetes.io/sallyport"
 
 const policyValues = `
 readers: [{kind: User, name: developer}]
-gateway: {vips: [192.0.2.10]}
+gateway: {vips: [192.0.2.10, "2001:db8::10-2001:db8::11", "198.51.100.10,via=192.0.2.20@eth0,block=198.19.0.0/24"]}
 agent:
   tolerations: [{key: team, value: shop, effect: NoSchedule}]
   affinity:
@@ -67,6 +67,7 @@ func TestAdmissionPolicies(t *testing.T) {
 	t.Run("an agent releases its own node and changes nothing else", s.releasesItsNode)
 	t.Run("the example policy protects objects in use", s.refusesDeletions)
 	t.Run("a pod with hostNetwork cannot name a route", s.refusesHostNetwork)
+	t.Run("a Service gets no VIP and no node port past its route", s.guardsServices)
 	t.Run("readers only read", func(t *testing.T) {
 		s.do(t, "", "get", "egressroutes", "--as=developer")
 		s.refusal(t, "cannot delete", "delete", "egressroute", "any", "--as=developer")
@@ -247,4 +248,50 @@ func (s policyAPI) refusesHostNetwork(t *testing.T) {
 	s.do(t, binding, "create", "-f-")
 	s.refusal(t, refused, "annotate", "--overwrite", "pod", "older", routes+"other")
 	s.do(t, "", "label", "pod", "older", "still=editable")
+}
+
+func (s policyAPI) guardsServices(t *testing.T) {
+	const (
+		callback = "type: LoadBalancer, loadBalancerClass: sallyport.dev/vip"
+		isVIP    = "is an address of Sallyport's gateways"
+		opens    = "node ports would bypass"
+	)
+	service := func(spec string) string {
+		file := filepath.Join(t.TempDir(), "service.yaml")
+		must(t, os.WriteFile(file, []byte("---\n{apiVersion: v1, kind: Service, metadata: {name: hooks}, spec: {ports: [{name: a, port: 443}], "+spec+"}}"), 0o644))
+		return file
+	}
+	for spec, words := range map[string]string{
+		"externalIPs: [192.0.2.99, 192.0.2.10]":                                        "192.0.2.10 " + isVIP,
+		"externalIPs: [192.0.2.20]":                                                    isVIP,
+		"externalIPs: [198.19.0.7]":                                                    isVIP,
+		"type: LoadBalancer, loadBalancerIP: '2001:db8:0::11'":                         isVIP,
+		callback + ", allocateLoadBalancerNodePorts: false, externalIPs: [192.0.2.10]": isVIP,
+		callback: opens,
+	} {
+		s.refusal(t, words, "create", "-f", service(spec))
+	}
+	for _, spec := range []string{
+		"externalIPs: [192.0.2.99, '2001:db8::12']",
+		"type: NodePort",
+		"type: LoadBalancer, loadBalancerClass: example.com/other",
+		callback + ", allocateLoadBalancerNodePorts: false, loadBalancerIP: 192.0.2.10",
+	} {
+		s.do(t, "", "create", "--dry-run=server", "-f", service(spec))
+	}
+
+	binding := s.do(t, "", "get", "validatingadmissionpolicybinding", "sallyport-services", "-o=json")
+	s.do(t, binding, "delete", "-f-")
+	older := service(callback + ", externalIPs: [192.0.2.10]")
+	await.Until(t, func() error {
+		_, err := s.Kubectl(t.Context(), "", "create", "-f", older)
+		return err
+	})
+	s.do(t, binding, "create", "-f-")
+	s.refusal(t, opens, "patch", "service", "hooks", "-p", `{"spec":{"ports":[{"name":"b","port":80}]}}`)
+	s.do(t, "", "label", "service", "hooks", "still=editable")
+	s.do(t, "", "patch", "service", "hooks", "--type=merge", "-p", `{"spec":{"allocateLoadBalancerNodePorts":false,"ports":[{"port":443}]}}`)
+	if port := s.do(t, "", "get", "service", "hooks", "-o=jsonpath={.spec.ports[*].nodePort}"); strings.TrimSpace(port) != "" {
+		t.Errorf("the advice leaves the node port %s", port)
+	}
 }
