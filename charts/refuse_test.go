@@ -184,7 +184,7 @@ func TestRefusals(t *testing.T) {
 		{"nodes that are absent at once", []string{"--set", "uninstall.absentAfterSeconds=0"}, []string{"/uninstall/absentAfterSeconds", "minimum"}},
 		{"a proxy without a name", []string{"--set-json", `proxies=[{"x":1,"expose":{"x":1}}]`}, []string{"/proxies/0", "'name', 'route'", "'x' not allowed"}},
 		{"a proxy of which nothing is right", []string{"--set-json",
-			`proxies=[{"name":"A","route":"a b","forwards":{"1":"db"},"replicas":0,"tunnels":0,"idle":"1d","drainSeconds":-1,"expose":{"port":0}}]`},
+			`proxies=[{"name":"A","route":"a b","forwards":{"1":"db"},"forwardFrom":["nodes"],"replicas":0,"tunnels":0,"idle":"1d","drainSeconds":-1,"expose":{"port":0}}]`},
 			[]string{"/proxies/0/forwards/1", "'db'"}},
 		{"a proxy's port beyond", []string{"--set-json", `proxies=[{"name":"a","route":"a","users":"a","expose":{"port":65536}}]`}, []string{"/proxies/0/expose/port", "maximum"}},
 		{"a taint with an effect", []string{"--set", "agent.startupTaint=new:NoSchedule"}, []string{"/agent/startupTaint", "pattern"}},
