@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -44,12 +45,13 @@ func TestTenants(t *testing.T) {
 			return err
 		})
 	}
-	// judge waits until the policies answer with the words, or admit the request if there are none.
+	// judge waits until the policies answer with the words, or admit the request if there are none. A | separates alternatives.
 	judge := func(words, input string, args ...string) {
 		t.Helper()
 		await.Until(t, func() error {
 			_, err := s.Kubectl(t.Context(), input, append(args, "--dry-run=server")...)
-			if (err == nil) != (words == "") || !strings.Contains(fmt.Sprint(err), words) {
+			isInAnswer := func(words string) bool { return strings.Contains(fmt.Sprint(err), words) }
+			if (err == nil) != (words == "") || !slices.ContainsFunc(strings.Split(words, "|"), isInAnswer) {
 				return fmt.Errorf("%.300s %.300v: got %v, want %q", input, args, err, words)
 			}
 			return nil
@@ -81,7 +83,7 @@ func TestTenants(t *testing.T) {
 		{"crm", add(`{"host":"api.bank.example"}`), "an exclusive route reserves"},
 		{"crm", add(`{"cidr":"198.51.100.64/27"}`, `{"host":"api.partner.example"}`, `{"cidr":"2001:db8:5::/48"}`), ""},
 		{"crm", add(many...), ""},
-		{"crm", add(`{"cidr":"0.0.0.0/0"}`), "denied request"}, // by two policies, of which the API server names either
+		{"crm", add(`{"cidr":"0.0.0.0/0"}`), "wider than /16|an exclusive route reserves"}, // the API server names either policy
 		{"crm", add(`{"cidr":"64.0.0.0/15"}`), "wider than /16"},
 		{"crm", add(`{"cidr":"2000::/3"}`), "wider than /16"},
 		{"crm", add(`{"host":"**.partner.example"}`), "wildcards"},
