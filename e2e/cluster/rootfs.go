@@ -10,23 +10,23 @@ import (
 )
 
 // SallyportImage builds the Dockerfile with buildah, and writes the image into the folder. The image has the sallyport
-// that is given, or one that is built if "" is.
+// that is given and the sallyport-cni beside it. It builds those that are missing.
 func SallyportImage(ctx context.Context, dir, binary string, progress io.Writer) (string, error) {
 	programs, image := filepath.Join(dir, "programs"), filepath.Join(dir, "sallyport.tar")
 	if err := os.Mkdir(programs, 0o755); err != nil {
 		return "", fmt.Errorf("make the image under test: %w", err)
 	}
-	for _, name := range []string{"sallyport-cni", "sallyport-cloud"} {
-		if err := goBuild(ctx, modulePath+"/cmd/"+name, programs); err != nil {
-			return "", err
+	given := map[string]string{"sallyport": binary, "sallyport-cni": binary + "-cni"}
+	for _, name := range []string{"sallyport", "sallyport-cni", "sallyport-cloud"} {
+		program, err := os.ReadFile(given[name])
+		if err == nil {
+			err = os.WriteFile(filepath.Join(programs, name), program, 0o755)
+		} else if name != "sallyport" || binary == "" {
+			err = goBuild(ctx, modulePath+"/cmd/"+name, programs)
 		}
-	}
-	if binary == "" {
-		if err := goBuild(ctx, modulePath+"/cmd/sallyport", programs); err != nil {
-			return "", err
+		if err != nil {
+			return "", fmt.Errorf("make the image under test: %w", err)
 		}
-	} else if out, err := exec.CommandContext(ctx, "cp", binary, filepath.Join(programs, "sallyport")).CombinedOutput(); err != nil {
-		return "", fmt.Errorf("copy the program of the image under test: %w: %s", err, out)
 	}
 	// The cache keeps Debian's packages. It keeps no layer with the programs, because rmi deletes the unused ones.
 	return image, Builder(ctx, progress, `

@@ -1,5 +1,5 @@
 // Build compiles the program of each release from the Git history, and caches it. It prints one line for each: VERSION
-// PATH. The upgrade tests run these programs.
+// PATH. The release's CNI plugin is beside its program. The upgrade tests run both.
 //
 // With a version as its argument, it builds only that release. With a file of package main as a second argument, it
 // compiles that file against the release's packages.
@@ -33,14 +33,17 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	version, source, name := "*", "./cmd/sallyport", "sallyport"
+	version, name := "*", "sallyport"
+	sources := map[string]string{name: "./cmd/sallyport", "sallyport-cni": "./cmd/sallyport-cni"} // by the program's name
 	if len(os.Args) > 1 {
 		version = os.Args[1]
 	}
 	if len(os.Args) > 2 {
+		var source string
 		if source, name, err = named(os.Args[2]); err != nil {
 			return err
 		}
+		sources = map[string]string{name: source}
 	}
 	commits, err := filepath.Glob(filepath.Join(top, "e2e", "released", version, "commit"))
 	if err != nil || len(commits) == 0 {
@@ -52,13 +55,16 @@ func run() error {
 			return err
 		}
 		version, commit := filepath.Base(filepath.Dir(file)), strings.TrimSpace(string(text))
-		program := filepath.Join(cache, "sallyport", "released", commit, name)
-		if _, err := os.Stat(program); err != nil {
-			if err := build(top, version, commit, source, program); err != nil {
+		dir := filepath.Join(cache, "sallyport", "released", commit)
+		for name, source := range sources {
+			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
+				continue
+			}
+			if err := build(top, version, commit, source, filepath.Join(dir, name)); err != nil {
 				return err
 			}
 		}
-		fmt.Println(version, program)
+		fmt.Println(version, filepath.Join(dir, name))
 	}
 	return nil
 }
