@@ -20,7 +20,7 @@ func (a *Agent) gatePart() part {
 			{Name: "gate", Run: a.gate.Run},
 			{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.handleNewPod) }},
 		},
-		Problems: sources{a.gate.Problems},
+		Problems: sources{a.gate.Problems, func() []cluster.Problem { return a.gate.RuntimeProblems(a.wanted.Load().view.Pods) }},
 	}
 }
 

@@ -42,6 +42,16 @@ var (
 		Meaning: "the CNI's own configuration lacks a plugin that other software had added to Sallyport's copy",
 		Fix:     "restart the pods that install that plugin",
 	})
+	CNIBypassed = declare(ProblemKind{
+		Code: "cni-bypassed", Reason: Misconfigured,
+		Meaning: "the container runtime starts pods without the CNI plugin",
+		Fix:     "make the runtime use the first configuration in --cni-conf-dir",
+	})
+	CNINetworkRepeated = declare(ProblemKind{
+		Code: "cni-network-repeated", Reason: Misconfigured,
+		Meaning: "the container runtime runs the node's network twice for a pod",
+		Fix:     "set containerd's max_conf_num to 1, or turn the CNI plugin off",
+	})
 	CNIFilesVolatile = declare(ProblemKind{
 		Code: "cni-files-volatile", Reason: Misconfigured,
 		Meaning: "the CNI directories do not survive a reboot",
