@@ -32,6 +32,10 @@ type Options struct {
 	VIPs []netip.Addr
 	// CNI of the nodes, default Bridge.
 	CNI *CNI
+	// Runtime of the nodes, default Containerd.
+	Runtime Runtime
+	// Addons have their images on the nodes, for InstallAddon.
+	Addons []Addon
 	// ProxyMode of kube-proxy: iptables (default) or nftables.
 	ProxyMode string
 	// APIServer are further flags of the API server, such as --feature-gates.
@@ -66,13 +70,14 @@ type Cluster struct {
 // process die before, the lab's watcher removes everything.
 func Up(ctx context.Context, o Options) (_ *Cluster, err error) {
 	o.Prefix, o.ProxyMode = cmp.Or(o.Prefix, "spk"), cmp.Or(o.ProxyMode, "iptables")
+	o.Runtime = cmp.Or(o.Runtime, Containerd)
 	if o.CNI == nil {
 		o.CNI = &Bridge
 	}
 	if o.Progress == nil {
 		o.Progress = io.Discard
 	}
-	if err := errors.Join(o.CNI.Missing(), Equipped(), roomForWatches(cmp.Or(o.Nodes, 3))); err != nil {
+	if err := errors.Join(o.Missing(), Equipped(), roomForWatches(cmp.Or(o.Nodes, 3))); err != nil {
 		return nil, err
 	}
 	programs, err := Programs(ctx, o.Progress)
@@ -120,6 +125,13 @@ func (c *Cluster) up(ctx context.Context, programs string) error {
 	}
 	if c.Options.CNI.Image != nil {
 		image, err := c.Options.CNI.Image(c.dir)
+		if err != nil {
+			return err
+		}
+		c.images = append(c.images, image)
+	}
+	for _, addon := range c.Options.Addons {
+		image, err := addon.image(c.dir)
 		if err != nil {
 			return err
 		}

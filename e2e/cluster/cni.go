@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/sallyport/sallyport/e2e/lab"
 )
@@ -37,14 +36,6 @@ type CNI struct {
 	// Daemons of node j, from the folder of its programs, in the order in which they are
 	// started at each boot, after the kubelet; nil for none.
 	Daemons func(c *Cluster, j int, programs string) []Daemon
-}
-
-// Missing returns an error if the user has not supplied the CNI's programs.
-func (c *CNI) Missing() error {
-	if c.SuppliedBy != "" && os.Getenv(c.SuppliedBy) == "" {
-		return fmt.Errorf("%s needs its programs in $%s: see go doc -all ./e2e/cluster", c.Name, c.SuppliedBy)
-	}
-	return nil
 }
 
 // Supplied returns the CNIs that the user can supply, in each mode that is tested.

@@ -37,9 +37,9 @@ func (c *Cluster) AwaitRegistered(ctx context.Context, j int) error {
 	})
 }
 
-// Join boots a spare node for the first time, as an autoscaler does. Its kubelet creates the Node.
-func (c *Cluster) Join(ctx context.Context, j int) error {
-	if err := errors.Join(c.nodeFiles(j), c.powerOn(j)); err != nil {
+// Join boots a spare node for the first time, as an autoscaler does. Its kubelet creates the Node, with the labels.
+func (c *Cluster) Join(ctx context.Context, j int, labels ...string) error {
+	if err := errors.Join(c.nodeFiles(j, labels...), c.powerOn(j)); err != nil {
 		return err
 	}
 	return c.AwaitRegistered(ctx, j)

@@ -1,6 +1,6 @@
 #!/bin/bash
 # What runs inside of a node. "init" is its PID 1: it gives the node standard paths of
-# its own by bind mounts and starts containerd, the kubelet, kube-proxy and the CNI's
+# its own by bind mounts and starts the container runtime, the kubelet, kube-proxy and the CNI's
 # daemons. When it dies, the kernel kills every process of the node, containers included.
 #
 # kube-proxy and the CNI's daemons are not pods, because no registry has their images. They
@@ -72,12 +72,8 @@ fi
 mkdir -p /var/lib/kubelet /var/lib/containerd /var/lib/cni /var/log/pods /var/log/containers
 mount --make-rshared /
 
-containerd --config /etc/containerd/config.toml >> "$dir/containerd.log" 2>&1 &
-until ctr version >/dev/null 2>&1; do sleep 0.05; done
-if [ ! -e "$dir/imported" ]; then # the disk outlives a power cut
-	for image in "$@"; do ctr -n k8s.io images import "$image"; done
-	touch "$dir/imported"
-fi
+# shellcheck source=/dev/null
+. "$dir/runtime.sh"
 had_pods=$(ls /var/log/pods)
 # One that asks a containerd that is not ready to be asked gives up, and systemd would start it again.
 until start kubelet; sleep 1; kill -0 "$(cat /run/kubelet.pid)" 2>/dev/null; do :; done

@@ -4,6 +4,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -55,23 +56,11 @@ clusterCIDR: %s
 conntrack: {maxPerCore: 0}
 `
 
-const containerdConfig = `version = 2
-# These would load a module into the machine's kernel and write to its /opt. No test uses them.
-disabled_plugins = ["io.containerd.snapshotter.v1.aufs", "io.containerd.internal.v1.opt"]
-[plugins."io.containerd.grpc.v1.cri"]
-  # No registry has the usual pause image.
-  sandbox_image = %q
-  # Lowering the score needs CAP_SYS_RESOURCE, which containers lack. This hides the order of OOM kills.
-  restrict_oom_score_adj = true
-  # The profile would be loaded into the machine's kernel. This hides what the default profile denies.
-  disable_apparmor = true
-`
-
 // Debian's containernetworking-plugins.
 const cniPlugins = "/usr/lib/cni"
 
 // nodeFiles writes what node j's programs are configured by.
-func (c *Cluster) nodeFiles(j int) error {
+func (c *Cluster) nodeFiles(j int, labels ...string) error {
 	name, dir := lab.NodeName(j), c.nodeDir(j)
 	kubeconfig, proxy := filepath.Join(dir, "kubelet.kubeconfig"), filepath.Join(dir, "proxy.kubeconfig")
 	servers := "" // pods have their node's where the cluster has none
@@ -79,14 +68,15 @@ func (c *Cluster) nodeFiles(j int) error {
 		servers = DNSAddr.String()
 	}
 	files := map[string]string{
-		"etc-containerd/config.toml": fmt.Sprintf(containerdConfig, PodImage),
-		"kubelet.yaml":               fmt.Sprintf(kubeletConfig, c.kubeletCgroupRoot(j), c.API.CAFile, servers),
-		"proxy.yaml":                 fmt.Sprintf(proxyConfig, proxy, c.Options.ProxyMode, podCIDRs),
-		"kubelet.options":            lines("--config", filepath.Join(dir, "kubelet.yaml"), "--kubeconfig", kubeconfig),
-		"kube-proxy.options":         lines("--config", filepath.Join(dir, "proxy.yaml")),
-		"hosts":                      lines("127.0.0.1 localhost", "127.0.1.1 "+name), // as Debian's installer writes it
-		"node.sh":                    nodeScript,
+		"kubelet.yaml":       fmt.Sprintf(kubeletConfig, c.kubeletCgroupRoot(j), c.API.CAFile, servers),
+		"proxy.yaml":         fmt.Sprintf(proxyConfig, proxy, c.Options.ProxyMode, podCIDRs),
+		"kubelet.options":    lines("--config", filepath.Join(dir, "kubelet.yaml"), "--kubeconfig", kubeconfig),
+		"kube-proxy.options": lines("--config", filepath.Join(dir, "proxy.yaml")),
+		"hosts":              lines("127.0.0.1 localhost", "127.0.1.1 "+name), // as Debian's installer writes it
+		"node.sh":            nodeScript,
 	}
+	maps.Copy(files, c.Options.Runtime.files(dir))
+	files["kubelet.options"] += lines("--container-runtime-endpoint=unix://"+c.Options.Runtime.Socket, "--node-labels="+strings.Join(labels, ","))
 	if c.Options.CNI.Config != nil {
 		files["etc-cni/net.d/10-cluster.conflist"] = c.Options.CNI.Config(j)
 	}

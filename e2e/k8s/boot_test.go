@@ -2,99 +2,105 @@ package k8s
 
 import (
 	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/sallyport/sallyport/e2e/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
-// TestBoot has a node boot on which the agent comes late. Until then the node is Ready, and its bystanders run. Its
-// selected pods are put off, and no packet of theirs goes past the rules that are not there.
+// TestBoot takes the agent from a node, and then reboots the node. Its bystanders run all along, and its selected pods wait.
 func TestBoot(t *testing.T) {
 	t.Parallel()
-	boots(t, &cluster.Bridge)
+	boots(t, cluster.Options{})
 }
 
-func boots(t *testing.T, cni *cluster.CNI) {
-	w := start(t, cluster.Options{Nodes: 2, CNI: cni})
+// boots leads the CNI plugin through a node's life. The first addon is installed before Sallyport, and the others after it.
+func boots(t *testing.T, o cluster.Options) {
+	o.Nodes, o.Spare = 3, 1
+	settings := []string{slow, "gateway.replicas=1", `gateway.nodeSelector.kubernetes\.io/hostname=n1`, "agent.nodeSelector.steered=yes"}
+	destinations := []netip.Addr{public}
+	if o.CNI != nil && o.CNI.DualStack {
+		o.VIPs = []netip.Addr{theVIP, lab.Twin(theVIP)}
+		settings = append(settings, fmt.Sprintf("gateway.vips={%s,%s}", theVIP, lab.Twin(theVIP)))
+		destinations = append(destinations, lab.Twin(public))
+	}
+	w := start(t, o)
+	before := min(1, len(o.Addons))
+	w.installAddons(o.Addons[:before])
 	w.kubectl("label", "node", "--all", "steered=yes")
-	w.install(slow, "gateway.replicas=1", "agent.nodeSelector.steered=yes")
-	w.route()
-	bank := w.deploy(app{name: "bank", to: partner, routes: "payments", connects: 20 * time.Millisecond})
-	w.seen(bank, asVIP)
-	for _, j := range w.everyNode() {
-		w.gated(j)
+	w.install(settings...)
+	w.installAddons(o.Addons[before:])
+	for _, to := range destinations {
+		w.routeTo(to)
 	}
+	const booted, joining = 2, 3
+	w.gated(booted)
 
-	booted := w.Lab.Others(w.holder(w.everyNode()...))[0]
-	node := lab.NodeName(booted)
-	w.kubectl("label", "node", node, "steered-")
-	w.await(func() error {
-		if _, err := w.status(lab.Agent, booted); err == nil {
-			return fmt.Errorf("the agent of %s still runs", node)
+	// create makes one client for each address family.
+	create := func(c client) (made []client) {
+		for _, c.to = range destinations {
+			w.create(c)
+			made = append(made, c)
 		}
-		return nil
-	})
-	_, err := w.PowerCut(booted)
-	w.must(err)
-	w.must(w.PowerOn(booted))
-	// What an installer of the CNI does at each boot, before it can know of us.
-	w.await(func() error {
-		_, err := w.Run(booted, "sh", "-c", "cd /etc/cni/net.d && cp 10-cluster.conflist .new && mv .new 10-cluster.conflist")
-		return err
-	})
-	w.await(func() error {
-		events := w.kubectl("get", "events", "--field-selector", "reason=FailedCreatePodSandBox", "-o", "jsonpath={range .items[*]}{.involvedObject.name}: {.message}{\"\\n\"}{end}")
-		if !strings.Contains(events, "sallyport: an EgressRoute applies to the pod") {
-			return fmt.Errorf("no pod is put off; events:\n%s", events)
-		}
-		return nil
-	})
-	w.must(w.AwaitNodes(w.ctx))
-	wiki := w.deploy(app{name: "wiki", to: public, connects: 50 * time.Millisecond})
-	w.seen(wiki, asNode)
-	for _, p := range w.pods(bank) {
-		if p.node == booted {
-			if r, err := w.hear(p, time.Time{}); err == nil {
-				t.Errorf("%s runs already, and was seen as %v", p.name, r.Sources())
-			}
-		}
+		return made
 	}
-	w.noLeak()
-
-	w.kubectl("label", "node", node, "steered=yes")
-	w.await(w.ready(lab.Agent, booted))
-	w.await(func() error { // at the addresses that they have now
-		for _, p := range w.pods(bank) {
-			if _, err := w.hear(p, time.Now()); err != nil {
-				return err
-			}
-		}
-		return nil
+	var selected, bystanders []client
+	w.step("with the agent", func() {
+		selected = create(client{name: "bank", node: booted, selected: true})
+		bystanders = create(client{name: "wiki", node: booted})
+		w.run(selected...)
+		w.run(bystanders...)
+		w.hasPluginProblems(booted)
 	})
-	w.seen(bank, asVIP)
-	for _, p := range w.pods(bank) {
-		r := w.heardOf(p, time.Time{})
-		for source := range r.Sources() {
-			if source != theVIP {
-				t.Errorf("%s was seen as %s", p.name, source)
-			}
-		}
-	}
-	w.noLeak()
-
-	w.uninstall()
-	for _, j := range w.everyNode() {
-		left, err := w.Run(j, "find", "/etc/cni/net.d", "/opt/cni/bin", "/run", "-maxdepth", "1", "-name", "*sallyport*", "!", "-path", pluginBinary)
+	w.step("without the agent", func() {
+		w.kubectl("label", "node", lab.NodeName(booted), "steered-")
+		w.kubectl("wait", "pod", "--namespace", namespace, "--field-selector", "spec.nodeName="+lab.NodeName(booted), "--for=delete", "--timeout=1h")
+		late := create(client{name: "late", node: booted, selected: true})
+		bystanders = slices.Concat(bystanders, create(client{name: "blog", node: booted}), create(client{name: "static", node: booted, static: true}))
+		w.run(bystanders...)
+		w.areHeld(late...)
+		selected = append(selected, late...)
+	})
+	w.step("a boot without the agent", func() {
+		_, err := w.PowerCut(booted)
 		w.must(err)
-		if left != "" {
-			t.Errorf("left on n%d:\n%s", j, left)
+		w.kubectl("delete", "events", "--all")
+		w.must(w.PowerOn(booted))
+		w.run(bystanders...)
+		w.areHeld(selected...)
+	})
+	w.step("the agent returns", func() {
+		w.kubectl("label", "node", lab.NodeName(booted), "steered=yes")
+		w.run(selected...)
+		w.run(bystanders...)
+		w.hasPluginProblems(booted)
+	})
+	w.step("a node joins", func() {
+		w.must(w.Join(w.ctx, joining, "steered=yes"))
+		w.Options.Spare = 0
+		early := create(client{name: "early", node: joining, selected: true, plain: true}) // it may start before an addon
+		w.run(early...)
+		for _, a := range o.Addons {
+			w.must(w.AwaitAddon(w.ctx, a))
 		}
-	}
-	w.remove(bank)
-	w.seen(w.deploy(app{name: "shop", to: public, connects: 50 * time.Millisecond}), asNode)
+		w.gated(joining)
+		w.run(create(client{name: "new", node: joining})...)
+		w.kubectl("delete", "pod", "--field-selector", "spec.nodeName="+lab.NodeName(joining))
+	})
+	w.step("an uninstall", func() {
+		w.deleteAndRelease(selected...)
+		w.uninstall()
+		for _, j := range w.everyNode() {
+			if left := w.shell(j, "find /etc/cni/net.d /opt/cni/bin /run -maxdepth 1 -name '*sallyport*' ! -path "+pluginBinary); left != "" {
+				w.t.Errorf("left on n%d:\n%s", j, left)
+			}
+		}
+		w.deleteAndRelease(bystanders[0])
+		w.run(create(client{name: "shop", node: booted})...)
+	})
 	w.oneHolder()
 }
 
@@ -105,10 +111,36 @@ const pluginBinary = "/opt/cni/bin/sallyport-cni-gate"
 func (w *world) gated(j int) {
 	w.t.Helper()
 	w.await(func() error {
-		files, err := w.Run(j, "ls", "/etc/cni/net.d", pluginBinary, "/run/sallyport/rules.json")
-		if err == nil && !strings.Contains(files, "00-00-sallyport.json") {
-			err = fmt.Errorf("n%d has only\n%s", j, files)
-		}
+		_, err := w.Run(j, "ls", "/etc/cni/net.d/00-00-sallyport.json", pluginBinary, "/run/sallyport/rules.json")
 		return err
 	})
+}
+
+// shell runs a script on node j, and returns its output.
+func (w *world) shell(j int, script string) string {
+	w.t.Helper()
+	out, err := w.Run(j, "sh", "-ec", script)
+	w.must(err)
+	return out
+}
+
+// hasPluginProblems awaits pluginProblemsAre.
+func (w *world) hasPluginProblems(j int, want ...string) {
+	w.t.Helper()
+	w.await(func() error { return w.pluginProblemsAre(j, want...) })
+}
+
+// pluginProblemsAre returns nil if the problems that node j's agent has with the CNI plugin have exactly these codes.
+func (w *world) pluginProblemsAre(j int, want ...string) error {
+	s, err := w.status(lab.Agent, j)
+	var codes []string
+	for _, problem := range s.Problems {
+		if code := string(problem.Code); strings.HasPrefix(code, "cni-") {
+			codes = append(codes, code)
+		}
+	}
+	if err == nil && !slices.Equal(codes, want) {
+		err = fmt.Errorf("the agent of n%d reports %v, want %v", j, codes, want)
+	}
+	return err
 }

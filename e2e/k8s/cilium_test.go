@@ -76,7 +76,7 @@ func TestBootBesideAnExclusiveCilium(t *testing.T) {
 	cni.Daemons = func(*cluster.Cluster, int, string) []cluster.Daemon {
 		return []cluster.Daemon{{Name: "exclusive", Command: []string{"/bin/sh", "-c", renameOthers}}}
 	}
-	boots(t, &cni)
+	boots(t, cluster.Options{CNI: &cni})
 }
 
 // Beside Cilium without the settings, the agent's pod is not ready, and the route's condition says why.

@@ -22,10 +22,7 @@ func TestGate(t *testing.T) {
 		w.gated(j)
 	}
 	const j = 2
-	onNode := func(script string) {
-		_, err := w.Run(j, "sh", "-ec", script)
-		w.must(err)
-	}
+	onNode := func(script string) { w.shell(j, script) }
 
 	onNode("mv /etc/cni/net.d/10-cluster.conflist /etc/cni/net.d/away")
 	w.kubectl("wait", "node", lab.NodeName(j), "--for=condition=Ready=false", "--timeout=1h")

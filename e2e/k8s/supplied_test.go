@@ -19,9 +19,6 @@ func TestSuppliedCNIs(t *testing.T) {
 	}
 	for _, cni := range cluster.Supplied() {
 		t.Run(cni.Name, func(t *testing.T) {
-			if err := cni.Missing(); err != nil {
-				t.Skip(err)
-			}
 			o, settings := cluster.Options{CNI: cni, Resolver: public}, []string{slow}
 			if cni.DualStack {
 				o.VIPs = []netip.Addr{theVIP, lab.Twin(theVIP)}

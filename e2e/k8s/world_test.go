@@ -52,6 +52,9 @@ func need(t *testing.T) {
 func start(t *testing.T, o cluster.Options) *world {
 	t.Helper()
 	need(t)
+	if err := o.Missing(); err != nil {
+		t.Skip(err)
+	}
 	o.Prefix = lab.TestPrefix(t, "spk")
 	o.Images = append(o.Images, image, shell)
 	o.Progress = t.Output()

@@ -143,7 +143,7 @@ func (b *bench) run(ctx context.Context, wanted []string) error {
 	var errs []error
 	for _, s := range sections {
 		byDefault := len(wanted) == 0 && !slices.Contains(printedOnly, s.name)
-		if s.name == "cilium" && cluster.CiliumWithGateway().Missing() != nil {
+		if s.name == "cilium" && os.Getenv(cluster.CiliumEnv) == "" {
 			byDefault = false
 		}
 		if (!byDefault && !slices.Contains(wanted, s.name)) || ctx.Err() != nil {
