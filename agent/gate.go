@@ -59,7 +59,7 @@ func (a *Agent) pluginSettings() cni.Settings {
 		View: filepath.Base(a.view.File()), DeletedRoutes: filepath.Base(a.deletedRoutes.file),
 		Tunnel: a.cfg.Tunnel, HolderAPIPort: a.cfg.Names.Port, SegmentPort: a.cfg.Segment.Port,
 		Insides: map[netip.Addr]netip.Addr{}, Blocks: vip.Blocks(a.cfg.VIPs), Internal: a.cfg.Internal, PodPool: a.cfg.PodPool,
-		Names: view.Names.OfExclusiveRoutes(view.Routes),
+		APIServers: view.APIServers, Names: view.Names.OfExclusiveRoutes(view.Routes),
 	}
 	for _, v := range a.cfg.VIPs {
 		s.Insides[v.Addr] = v.Inside()

@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -249,6 +251,17 @@ type fixedAccount cluster.APIAccess
 func (fixedAccount) Run(context.Context, func()) {}
 func (fixedAccount) Problems() []cluster.Problem { return nil }
 func (a fixedAccount) Access() cluster.APIAccess { return cluster.APIAccess(a) }
+
+func TestAnAgentThatStartsFromItsSavedViewKeepsTheAPIServers(t *testing.T) {
+	c, want := host(t), []netip.AddrPort{netip.MustParseAddrPort("192.0.2.1:6443")}
+	for _, known := range [][]netip.AddrPort{want, nil} {
+		g := New(c, func() Settings { return Settings{APIServers: known} }, slog.New(slog.DiscardHandler))
+		g.Open()
+		if settings, err := g.conf.ReadSettings(); !slices.Equal(settings.APIServers, want) {
+			t.Errorf("the plugin reads %v: %v", settings.APIServers, err)
+		}
+	}
+}
 
 func TestOnlyRootReadsTheTokenAndAnAgentWithoutOneKeepsIt(t *testing.T) {
 	c := host(t)

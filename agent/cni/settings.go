@@ -16,6 +16,8 @@ type Settings struct {
 	// The agent's source is the directory Manifests, or the API server. API is nil if the plugin has no account there.
 	Manifests string             `json:"manifests,omitempty"`
 	API       *cluster.APIAccess `json:"api,omitempty"`
+	// APIServers are the endpoints of the API server's Service. The saved view does not have them.
+	APIServers []netip.AddrPort `json:"apiServers,omitempty"`
 	// View and DeletedRoutes name the files of the state directory that have the cluster state, and the routes that may come back.
 	View          string `json:"view"`
 	DeletedRoutes string `json:"deletedRoutes"`
@@ -63,6 +65,9 @@ func (g *Gate) writeSettings() error {
 	s.BPFDir = g.cfg.BPFDir
 	if !g.open.Load() { // the agent may not know the addresses yet
 		s.Names = before.Names
+	}
+	if len(s.APIServers) == 0 { // the agent has not read them yet
+		s.APIServers = before.APIServers
 	}
 	if g.cfg.Account != nil {
 		s.API = new(g.cfg.Account.Access())

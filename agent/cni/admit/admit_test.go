@@ -2,6 +2,7 @@ package admit
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
@@ -10,7 +11,10 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
+
+	"k8s.io/client-go/util/cert"
 
 	"github.com/sallyport/sallyport/agent/cni"
 	"github.com/sallyport/sallyport/cluster"
@@ -34,9 +38,20 @@ var apiObjects = map[string]string{
 	"/api/v1/namespaces/old/pods/web":     `{"metadata": {"namespace": "old", "uid": "u"}}`,
 }
 
-// nodeWith returns a node whose saved view has a route for the namespace old, and a dead API server.
+// certificate has only the Service's name, and not the address of an endpoint.
+var certificate = sync.OnceValue(func() tls.Certificate {
+	chain, key, _ := cert.GenerateSelfSignedCertKey(serviceName, nil, nil)
+	pair, err := tls.X509KeyPair(chain, key)
+	if err != nil {
+		panic(err)
+	}
+	return pair
+})
+
+// nodeWith returns a node whose saved view has a route for the namespace old. As before kube-proxy has its rules, the API server's
+// Service does not answer. One of its two endpoints does.
 func nodeWith(t *testing.T, access cluster.APIAccess) cni.PluginConf {
-	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch object := apiObjects[r.URL.Path]; {
 		case r.Header.Get("Authorization") != "Bearer valid":
 			w.WriteHeader(http.StatusUnauthorized)
@@ -46,19 +61,21 @@ func nodeWith(t *testing.T, access cluster.APIAccess) cni.PluginConf {
 			_, _ = w.Write([]byte(object))
 		}
 	}))
+	server.TLS = &tls.Config{Certificates: []tls.Certificate{certificate()}}
+	server.StartTLS()
 	t.Cleanup(server.Close)
 	dead := httptest.NewServer(nil)
 	dead.Close()
-	access.Server = server.URL
+	access.Server = dead.URL
 	access.CA = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	conf := cni.PluginConf{StateDir: t.TempDir(), RunDir: t.TempDir()}
 	old := cluster.Selector{MatchLabels: map[string]string{"team": "old"}}
 	saved := cluster.Snapshot{
 		Routes:     []cluster.Route{{Name: "replaced", NamespaceSelector: old, PodSelector: &cluster.Selector{}}},
 		Namespaces: []cluster.Namespace{{Name: "wiki"}, {Name: "old", Labels: old.MatchLabels}},
-		APIServers: []netip.AddrPort{netip.MustParseAddrPort(dead.Listener.Addr().String())},
 	}
-	settings, _ := json.Marshal(cni.Settings{API: &access, View: "view"})
+	endpoints := []netip.AddrPort{netip.MustParseAddrPort(dead.Listener.Addr().String()), netip.MustParseAddrPort(server.Listener.Addr().String())}
+	settings, _ := json.Marshal(cni.Settings{API: &access, APIServers: endpoints, View: "view"})
 	err := errors.Join(os.WriteFile(filepath.Join(conf.StateDir, "agent-cni.json"), settings, 0o600), savedview.Save(filepath.Join(conf.StateDir, "view"), saved))
 	if err != nil {
 		t.Fatal(err)

@@ -40,7 +40,7 @@ func judge(ctx context.Context, conf cni.PluginConf, pod Sandbox) (v verdict, er
 		// A namespace without a manifest has no labels.
 		v.view = v.view.WithMissing(cluster.Snapshot{Namespaces: []cluster.Namespace{{Name: pod.Namespace}}})
 	case api != nil:
-		v.view, err = readAPI(ctx, *api, saved.APIServers, pod)
+		v.view, err = readAPI(ctx, *api, v.settings.APIServers, pod)
 		if len(v.view.Pods) > 0 {
 			v.uid = v.view.Pods[0].UID
 		}
