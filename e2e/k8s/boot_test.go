@@ -58,6 +58,9 @@ func boots(t *testing.T, o cluster.Options) {
 	w.step("without the agent", func() {
 		w.kubectl("label", "node", lab.NodeName(booted), "steered-")
 		w.kubectl("wait", "pod", "--namespace", namespace, "--field-selector", "spec.nodeName="+lab.NodeName(booted), "--for=delete", "--timeout=1h")
+		if o.CNI == nil && o.Addons == nil { // other plugins need the API server's Service, and ours must not
+			w.shell(booted, "iptables -t raw -A OUTPUT -d 10.96.0.1 -j DROP")
+		}
 		late := create(client{name: "late", node: booted, selected: true})
 		bystanders = slices.Concat(bystanders, create(client{name: "blog", node: booted}), create(client{name: "static", node: booted, static: true}))
 		w.run(bystanders...)
