@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/netip"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 
@@ -117,8 +118,12 @@ func (c *Cluster) nodePlugins(dir string) error {
 	bin := filepath.Join(dir, "opt-cni", "bin")
 	entries, err := os.ReadDir(c.plugins)
 	errs := []error{err, os.MkdirAll(bin, 0o755)}
+	place := os.Symlink
+	if len(c.Options.Addons) > 0 { // Multus looks for the plugins from its container, where a link has no target
+		place = func(from, to string) error { return exec.Command("cp", "--dereference", from, to).Run() }
+	}
 	for _, e := range entries {
-		errs = append(errs, os.Symlink(filepath.Join(c.plugins, e.Name()), filepath.Join(bin, e.Name())))
+		errs = append(errs, place(filepath.Join(c.plugins, e.Name()), filepath.Join(bin, e.Name())))
 	}
 	return errors.Join(errs...)
 }
