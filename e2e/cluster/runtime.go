@@ -81,10 +81,15 @@ runtime_path = %q
 %s
 `
 
-// runcScript keeps CRI-O from lowering a container's OOM score, which needs CAP_SYS_RESOURCE. This hides the order of OOM kills.
+// runcScript keeps CRI-O from lowering a container's OOM score, which needs CAP_SYS_RESOURCE, and from limiting huge pages, for
+// which the machine may have no cgroup. This hides the order of OOM kills.
 const runcScript = `#!/bin/bash
-for ((i = 1; i < $#; i++)); do
-	if [ "${!i}" = --bundle ]; then next=$((i + 1)); sed -i 's/"oomScoreAdj": *-[0-9]*/"oomScoreAdj": 0/' "${!next}/config.json"; fi
+for argument; do
+	if [ "$previous" = --bundle ]; then
+		spec=$(jq 'del(.process.oomScoreAdj, .linux.resources.hugepageLimits)' "$argument/config.json")
+		echo "$spec" > "$argument/config.json"
+	fi
+	previous=$argument
 done
 exec /usr/sbin/runc "$@"
 `
