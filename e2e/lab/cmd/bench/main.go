@@ -1,6 +1,6 @@
 // Command bench measures what docs/internals/benchmarks.md says, in labs of its own, and
-// writes it there: how long a failover takes, whether a busy machine causes one,
-// what the packet path costs, and how the programs bear many pods and routes.
+// writes it there: how long a failover takes, what
+// the packet path costs, and how the programs bear many pods and routes.
 package main
 
 import (
@@ -33,13 +33,13 @@ func run() int {
 
 // bench is one run of the command.
 type bench struct {
-	binary, prefix, out    string
-	beside                 string // another build of the program, to compare with
-	trials                 int
-	duration, rest, window time.Duration
-	handovers, entries     int
-	only                   []string // of the variants of a section, by name; empty: all
-	command                string   // what to type to get the same
+	binary, prefix, out string
+	beside              string // another build of the program, to compare with
+	trials              int
+	window              time.Duration
+	handovers           int
+	only                []string // of the variants of a section, by name; empty: all
+	command             string   // what to type to get the same
 }
 
 // section measures one part of the document.
@@ -51,21 +51,16 @@ type section struct {
 var sections = []section{
 	{"peers", "every fault, beside keepalived with conntrackd", (*bench).peers},
 	{"pauses", "what pauses and overload of healthy gateways cost, beside keepalived", (*bench).pauses},
-	{"routed", "every fault of a routed VIP, with BGP and BFD", (*bench).routed},
 	{"handover", "what it costs to move a VIP on purpose", (*bench).handover},
-	{"quiet", "whether a busy machine causes a failover", (*bench).quiet},
 	{"throughput", "what the packet path carries", (*bench).throughput},
 	{"path", "what a packet and a short connection cost on it, and what unselected pods pay", (*bench).path},
-	{"wires", "what a byte costs the gateway over links that segment and merge by GRO", (*bench).wires},
 	{"cilium", "the CPU time beside the real Cilium, to its own egress gateway; runs unasked only with $CILIUM_BIN", (*bench).cilium},
 	{"idle", "what the processes use without traffic", (*bench).idle},
 	{"vips", "what thirty idle VIPs cost beside one", (*bench).idleVIPs},
 	{"groups", "a crash and the idle cost with five and nine gateways in groups", (*bench).groups},
 	{"cost", "what the gateways use at 50 connections a second, beside keepalived with conntrackd", (*bench).cost},
 	{"flows", "replicated connections: lag, memory, catching up", (*bench).flows},
-	{"entries", "what a large conntrack table costs", (*bench).largeTable},
 	{"blocks", "a block with 1,000 egress IPs in use, beside one VIP", (*bench).blocks},
-	{"crash", "a crash among 50,000 connections", (*bench).crash},
 	{"young", "how old a connection must be to survive a crash", (*bench).young},
 	{"dense", "5,000 pods on one node, and 1,000 routes", (*bench).dense},
 	{"scale", "500 and 5,000 nodes with 30 pods each, under churn", (*bench).scale},
@@ -73,7 +68,7 @@ var sections = []section{
 }
 
 // printedOnly are the sections without a table in the document. They run only when they are named.
-var printedOnly = []string{"routed", "quiet", "wires", "entries", "crash", "groups", "vips", "blocks", "pairs"}
+var printedOnly = []string{"groups", "vips", "blocks", "pairs"}
 
 func newCommand() *cobra.Command {
 	b := &bench{}
@@ -95,12 +90,6 @@ func newCommand() *cobra.Command {
 			if b.handovers < 1 {
 				return fmt.Errorf("--handovers %d: give at least 1, and 50 for figures to publish", b.handovers)
 			}
-			if b.entries < 10 || b.entries > 5_000_000 {
-				return fmt.Errorf("--entries %d: give 10 to 5000000", b.entries)
-			}
-			if b.rest < 0 || b.rest > restEvery/2 {
-				return fmt.Errorf("--rest %v: give 0 to %v", b.rest, restEvery/2)
-			}
 			if b.window < time.Second {
 				return fmt.Errorf("--window %v: give at least 1s", b.window)
 			}
@@ -109,15 +98,12 @@ func newCommand() *cobra.Command {
 	}
 	f := c.Flags()
 	f.IntVar(&b.trials, "trials", 15, "trials of each figure")
-	f.DurationVar(&b.duration, "duration", 10*time.Minute, "of the section quiet")
-	f.DurationVar(&b.rest, "rest", 0, fmt.Sprintf("of every %v, in which all busy loops of the section quiet rest: for a host that makes a guest stand still which is never idle", restEvery))
 	f.DurationVar(&b.window, "window", 20*time.Second, "for which the section pairs watches the daemons of each site")
 	f.IntVar(&b.handovers, "handovers", 50, "of the section handover; of rolling restarts a tenth of it")
-	f.IntVar(&b.entries, "entries", 250_000, "conntrack entries of the section entries, which also measures a tenth of them")
 	f.StringSliceVar(&b.only, "only", nil, "measure only these variants of a section, to look closer; write with care")
 	f.StringVar(&b.out, "out", "docs/internals/benchmarks.md", "document to write to; - only prints")
 	f.StringVar(&b.binary, "binary", "bin/sallyport", "the sallyport program")
-	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of peers, throughput, path, idle, vips, cost and entries; go run ./e2e/released/build prints a release's")
+	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of peers, throughput, path, idle, vips and cost; go run ./e2e/released/build prints a release's")
 	f.StringVar(&b.prefix, "prefix", "spb", "first part of the names of all namespaces")
 	c.AddCommand(spinCommand(), instrumentCommand())
 	return c
@@ -127,7 +113,7 @@ func newCommand() *cobra.Command {
 // consequence and left out.
 func commandLine(cmd *cobra.Command, args []string) string {
 	words := append([]string{"bin/bench"}, args...)
-	for _, name := range []string{"trials", "duration", "rest", "window", "handovers", "entries", "only"} {
+	for _, name := range []string{"trials", "window", "handovers", "only"} {
 		if f := cmd.Flags().Lookup(name); f.Changed {
 			words = append(words, "--"+name, strings.Trim(f.Value.String(), "[]"))
 		}

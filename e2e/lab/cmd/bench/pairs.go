@@ -14,6 +14,9 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
+// noticedWithin is how long the programs take to notice new conntrack entries.
+const noticedWithin = 16 * time.Second
+
 // mostOfSum is how many times the sum of its parts a pair of axes may cost.
 const mostOfSum = 2
 

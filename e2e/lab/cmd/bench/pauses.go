@@ -209,7 +209,7 @@ func (r *pauseRun) overload(ctx context.Context) error {
 	}
 	answered := func() (answerWaits, error) { return answerWaits{}, nil } // keepalived is not asked
 	lost, err := r.lostIn(fmt.Sprintf("%d busy loops for %v", overloadLoops, overloadLasts), func() error {
-		stop, err := spin(overloadLoops, overloadLasts, 0)
+		stop, err := spin(overloadLoops, overloadLasts)
 		if err != nil {
 			return err
 		}

@@ -14,6 +14,9 @@ import (
 	"github.com/sallyport/sallyport/e2e/lab"
 )
 
+// talkPort is where the partner listens.
+const talkPort = 9011
+
 // youngRates are connections a second: one below and one above the rate from which events gather for longer.
 var youngRates = []int{500, 2000}
 
@@ -155,4 +158,16 @@ func portsAtSuccessor(w *world, crashed int) (map[uint16]bool, error) {
 		return err
 	})
 	return ports, err
+}
+
+// forgetAll empties the kernels: left to the end of their namespaces, which the kernel tidies up
+// in the background, the connections of one trial would be in the way of the next.
+func forgetAll(w *world) error {
+	var errs []error
+	for j := 1; j <= w.Options.Nodes; j++ {
+		if out, err := w.Exec(lab.NodeName(j), "conntrack", "-F"); err != nil {
+			errs = append(errs, fmt.Errorf("forget the connections of n%d: %w: %s", j, err, out))
+		}
+	}
+	return errors.Join(errs...)
 }
