@@ -81,12 +81,13 @@ runtime_path = %q
 %s
 `
 
-// runcScript keeps CRI-O from lowering a container's OOM score, which needs CAP_SYS_RESOURCE, and from limiting huge pages, for
-// which the machine may have no cgroup. This hides the order of OOM kills.
+// runcScript keeps CRI-O from asking for what the machine may lack: CAP_SYS_RESOURCE, which a lower OOM score needs too, and a cgroup
+// for huge pages. This hides the order of OOM kills.
 const runcScript = `#!/bin/bash
 for argument; do
 	if [ "$previous" = --bundle ]; then
-		spec=$(jq 'del(.process.oomScoreAdj, .linux.resources.hugepageLimits)' "$argument/config.json")
+		spec=$(jq 'del(.process.oomScoreAdj, .linux.resources.hugepageLimits) |
+			.process.capabilities[]? -= ["CAP_SYS_RESOURCE"]' "$argument/config.json")
 		echo "$spec" > "$argument/config.json"
 	fi
 	previous=$argument
