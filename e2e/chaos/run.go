@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/e2e/witness"
 )
 
 // Options of a run.
@@ -84,6 +85,10 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
 	r := &run{Options: o, world: w, began: began, checked: began}
+	if r.witness, err = witness.Start(); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.witness.Stop()) }()
 	if o.Lab.Routed {
 		moving, stop := context.WithCancel(ctx)
 		var mover sync.WaitGroup
@@ -136,6 +141,7 @@ func Run(ctx context.Context, o Options) (err error) {
 type run struct {
 	Options
 	world   *world
+	witness *witness.W
 	began   time.Time
 	checked time.Time // until when everything was looked at
 	now     Step
@@ -203,6 +209,9 @@ func (r *run) step(ctx context.Context, s Step) error {
 		if err := r.awaitTraffic(ctx, at); err != nil {
 			return err
 		}
+	}
+	if err := r.checkSilence(struck, at); err != nil {
+		return err
 	}
 	for _, repair := range repairs {
 		if err := repair(); err != nil {

@@ -16,7 +16,7 @@ import (
 
 // How long anything may take, on a machine with much else to do.
 const (
-	backWithin  = 45 * time.Second // traffic, while faults last and a quorum is whole
+	backWithin  = 45 * time.Second // one awaited event; checkSilence has the bound of a failover
 	wholeWithin = 90 * time.Second // everything, once faults have ended
 	look        = 50 * time.Millisecond
 )
