@@ -220,6 +220,27 @@ func TestANetworkThatRunsTwiceIsReported(t *testing.T) {
 	}
 }
 
+// Each CNI describes the pod's interface in its own way. A missed address would let a selected pod start without rules.
+func TestThePodsAddressesAreFoundInEachCNIsResult(t *testing.T) {
+	const both = `{%[1]s"version": "4", "address": "10.0.0.7/32"}, {%[1]s"version": "6", "address": "fd00::7/128"}`
+	for name, parts := range map[string][2]string{
+		"bridge":            {`{"name": "cni0"}, {"name": "veth1"}, {"name": "eth0"}`, fmt.Sprintf(both, `"interface": 2, `)},
+		"no index":          {`{"name": "cali1"}`, fmt.Sprintf(both, "")},
+		"Calico and Cilium": {`{"name": "lxc1"}, {"name": "eth0"}`, fmt.Sprintf(both, `"interface": 1, `)},
+		"a second network": {
+			`{"name": "net1"}, {"name": "eth0"}`, `{"interface": 0, "version": "4", "address": "198.18.0.2/24"}, ` + fmt.Sprintf(both, `"interface": 1, `),
+		},
+	} {
+		result, err := create.CreateFromBytes(fmt.Appendf(nil, `{"cniVersion": "0.3.1", "interfaces": [%s], "ips": [%s]}`, parts[0], parts[1]))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(podAddrs(result, "eth0")); got != "[10.0.0.7 fd00::7]" {
+			t.Errorf("%s: the pod has %s", name, got)
+		}
+	}
+}
+
 func TestStatusFailsWithoutANetwork(t *testing.T) {
 	n := newNode(t, "1.1.0")
 	n.install()
