@@ -47,10 +47,10 @@ var (
 		Meaning: "the container runtime starts pods without the CNI plugin",
 		Fix:     "make the runtime use the first configuration in --cni-conf-dir",
 	})
-	CNINetworkRepeated = declare(ProblemKind{
-		Code: "cni-network-repeated", Reason: Misconfigured,
-		Meaning: "the container runtime runs the node's network twice for a pod",
-		Fix:     "set containerd's max_conf_num to 1, or turn the CNI plugin off",
+	CNISeveralConfigurations = declare(ProblemKind{
+		Code: "cni-several-configurations", Reason: Misconfigured,
+		Meaning: "the CNI plugin is off, because containerd uses several CNI configurations",
+		Fix:     "set containerd's max_conf_num to 1",
 	})
 	CNIFilesVolatile = declare(ProblemKind{
 		Code: "cni-files-volatile", Reason: Misconfigured,

@@ -129,7 +129,7 @@ func Remove(confDir, binDir, runDir string) error {
 	if err != nil {
 		return fmt.Errorf("remove Sallyport's CNI plugin: %w", err)
 	}
-	for _, name := range []string{markerFile, rulesFile, socketFile, bystandersFile, repeatedFile, pluginLock, agentLock} {
+	for _, name := range []string{markerFile, rulesFile, socketFile, bystandersFile, severalFile, pluginLock, agentLock} {
 		err = errors.Join(err, remove(filepath.Join(runDir, name)))
 	}
 	err = errors.Join(err, os.RemoveAll(PluginConf{RunDir: runDir}.CacheDir()))

@@ -5,49 +5,69 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/containernetworking/cni/libcni"
+	"github.com/spf13/pflag"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/internal/safefile"
 )
 
 // The gate needs a container runtime that uses the first CNI configuration, and no other. The agent cannot read the runtime's
-// settings, so this file looks for their effects on new pods.
+// settings. So the plugin reads those of containerd, and the agent looks for pods that have not passed the plugin.
 
 const (
 	// clockSkew is how far the node's clock may be behind the API server's.
 	clockSkew = time.Minute
-	// repeatedFile is in the run directory while the runtime runs the node's network twice for a pod.
-	repeatedFile = "network-repeated"
+	// severalFile is in the run directory once the plugin has found that the runtime uses several configurations. The agent then
+	// keeps the plugin uninstalled until its next start.
+	severalFile = "several-configurations"
 )
 
-// NoteRepeats records whether the runtime has attached a pod to the network a second time, as containerd does if max_conf_num is
-// above 1. Our file then has the first place, the network's own file the second, and the last network has lost its place.
-func (c PluginConf) NoteRepeats(network string) error {
-	const sandboxIDLength = 64
-	record := network + "-" + strings.Repeat("?", sandboxIDLength) + "-eth1"
-	repeats, err := filepath.Glob(filepath.Join(libcni.CacheDir, "results", record))
-	file := filepath.Join(c.RunDir, repeatedFile)
-	if len(repeats) == 0 {
-		return errors.Join(err, removeEach(file))
+var maxConfNum = regexp.MustCompile(`(?m)^\s*max_conf_num\s*=\s*(\d+)`)
+
+// ErrSeveralConfigurations means that containerd would run the node's network twice for a pod: by our file, and by its own. With
+// most CNIs, no pod could then start.
+var ErrSeveralConfigurations = errors.New("containerd uses several CNI configurations")
+
+// CheckRuntime returns ErrSeveralConfigurations, and tells the agent, if the command line is that of such a containerd.
+func (c PluginConf) CheckRuntime(commandLine []string) error {
+	if filepath.Base(commandLine[0]) != "containerd" {
+		return nil
 	}
-	return writeIfChanged(file, 0o600, nil)
+	flags := pflag.NewFlagSet("containerd", pflag.ContinueOnError)
+	flags.ParseErrorsAllowlist.UnknownFlags = true
+	file := flags.StringP("config", "c", "/etc/containerd/config.toml", "")
+	_ = flags.Parse(commandLine[1:])                 // containerd has accepted them
+	settings, _ := safefile.Read(*file, maxConfSize) // without the file, containerd has its defaults
+	if found := maxConfNum.FindSubmatch(settings); found == nil || string(found[1]) == "1" {
+		return nil
+	}
+	return errors.Join(ErrSeveralConfigurations, writeIfChanged(filepath.Join(c.RunDir, severalFile), 0o600, nil))
 }
 
-// RuntimeProblems returns what the node's pods show to be wrong with the runtime's settings.
+// standAside removes our configuration if the plugin has asked for that, and reports whether it has.
+func (g *Gate) standAside() bool {
+	if !exists(filepath.Join(g.cfg.RunDir, severalFile)) {
+		return false
+	}
+	g.filesMu.Lock()
+	defer g.filesMu.Unlock()
+	g.installedSince.Store(nil)
+	g.report(removeConfigurations(g.cfg.ConfDir, ourNames...), cluster.CNISeveralConfigurations.On(cluster.Object{Name: "CNI " + g.cfg.ConfDir},
+		"selected pods do not wait for the agent, because the CNI plugin cannot work while containerd uses several CNI configurations: "+
+			"set containerd's max_conf_num to 1 and restart the agent, or set agent.cni.enabled=false"))
+	return true
+}
+
+// RuntimeProblems reports a pod that has started without the plugin.
 func (g *Gate) RuntimeProblems(pods []cluster.Pod) []cluster.Problem {
 	since := g.installedSince.Load()
 	if since == nil || g.cfg.Manifests != "" { // a manifest's Pod need not be a container of the runtime
 		return nil
-	}
-	object := cluster.Object{Name: "CNI " + g.cfg.ConfDir}
-	if exists(filepath.Join(g.cfg.RunDir, repeatedFile)) {
-		return []cluster.Problem{cluster.CNINetworkRepeated.On(object,
-			"the container runtime uses several CNI configurations, so new pods get the first network twice, and lack the last one: "+
-				"set containerd's max_conf_num to 1 and attach the other networks with Multus, or set agent.cni.enabled=false")}
 	}
 	// Each ADD and DEL of the plugin changes this directory.
 	lastCall := *since
@@ -58,7 +78,7 @@ func (g *Gate) RuntimeProblems(pods []cluster.Pod) []cluster.Problem {
 	if i < 0 {
 		return nil
 	}
-	return []cluster.Problem{cluster.CNIBypassed.On(object, fmt.Sprintf(
+	return []cluster.Problem{cluster.CNIBypassed.On(cluster.Object{Name: "CNI " + g.cfg.ConfDir}, fmt.Sprintf(
 		"Pod %s/%s has started without Sallyport's CNI plugin, so selected pods do not wait for the agent: "+
 			"set agent.cni.confDir and agent.cni.binDir to the container runtime's directories, and unset CRI-O's cni_default_network "+
 			"(a node whose clock is over a minute late looks the same)", pods[i].Namespace, pods[i].Name))}

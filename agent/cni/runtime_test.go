@@ -1,6 +1,7 @@
 package cni
 
 import (
+	"errors"
 	"net/netip"
 	"os"
 	"testing"
@@ -42,4 +43,31 @@ func TestAPodThatStartsWithoutThePluginIsReported(t *testing.T) {
 			t.Errorf("after a call of the plugin, the problems are %v", got)
 		}
 	})
+}
+
+func TestThePluginStandsAsideIfContainerdUsesSeveralConfigurations(t *testing.T) {
+	for settings, several := range map[string]bool{
+		"": false, "max_conf_num = 1": false, "# max_conf_num = 2": false,
+		"[cni]\n  max_conf_num = 2": true, "max_conf_num=0": true, "max_conf_num = 10": true,
+	} {
+		c := host(t)
+		file := c.StateDir + "/config.toml"
+		write(t, file, settings)
+		run(t, c, func(g *Gate, pass func(time.Duration)) {
+			g.Open()
+			if err := g.conf.CheckRuntime([]string{"crio", "--config", file}); err != nil {
+				t.Errorf("%q: for CRI-O, the plugin says %v", settings, err)
+			}
+			err := g.conf.CheckRuntime([]string{"/usr/bin/containerd", "--log-level", "info", "-c", file, "-a", "socket", ""})
+			pass(2 * checkEvery)
+			if errors.Is(err, ErrSeveralConfigurations) != several || (runtimeLoads(c) != gated) != several || (len(g.Problems()) > 0) != several {
+				t.Errorf("%q: the plugin says %v, a runtime loads %s, and the problems are %v", settings, err, runtimeLoads(c), g.Problems())
+			}
+		})
+		run(t, c, func(g *Gate, _ func(time.Duration)) {
+			if g.Open(); runtimeLoads(c) != gated {
+				t.Errorf("%q: after a restart of the agent, a runtime loads %s", settings, runtimeLoads(c))
+			}
+		})
+	}
 }

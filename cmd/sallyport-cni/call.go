@@ -74,6 +74,12 @@ func findNetwork(own cni.PluginConf, binDirs []string, added []byte) (_ *libcni.
 	return network, file, err
 }
 
+// runtimeCommandLine returns the words of the parent's command line. It has at least one.
+func runtimeCommandLine() []string {
+	words, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", os.Getppid()))
+	return strings.Split(string(words), "\x00")
+}
+
 // parseCall reads what the runtime has sent.
 func parseCall(args *skel.CmdArgs) (c call, _ error) {
 	var capabilities struct {

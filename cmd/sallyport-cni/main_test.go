@@ -71,7 +71,7 @@ func (n node) write(name, text string) {
 	}
 }
 
-func (n node) install() *cni.Gate {
+func (n node) install() {
 	cfg := cni.Config{ConfDir: n.dir, BinDir: n.dir, RunDir: n.dir + "/run", StateDir: n.dir + "/state", Program: os.Args[0]}
 	gate := cni.New(cfg, func() cni.Settings { return cni.Settings{} }, slog.New(slog.DiscardHandler))
 	gate.Publish(cni.Rules{Pods: []cni.KnownPod{{UID: "u1", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.7")}}}})
@@ -82,7 +82,6 @@ func (n node) install() *cni.Gate {
 		_ = gate.Listen(n.t.Context(), func(_ context.Context, _ cluster.Arrival, reply cni.Reply) { reply.Yes() })
 	})
 	await.True(n.t, "the agent listens", func() bool { return cni.PluginConf{RunDir: cfg.RunDir}.Announce(cluster.Arrival{}) })
-	return gate
 }
 
 func (n node) uninstall() {
@@ -161,7 +160,7 @@ func TestAPodIsDeletedWithItsResultAcrossAnInstallAndAnUninstall(t *testing.T) {
 	if !strings.Contains(want, "10.244.1.7") || !strings.Contains(want, "8080") {
 		t.Fatalf("without the plugin, DEL gives %s", want)
 	}
-	for _, change := range []func(){func() { n.install() }, n.uninstall} {
+	for _, change := range []func(){n.install, n.uninstall} {
 		n.run("ADD")
 		change()
 		if got := n.run("DEL"); got != want {
@@ -198,25 +197,6 @@ func TestThePluginChoosesTheNetworkAsItsRuntimeWould(t *testing.T) {
 	n.run("ADD") // our file still has the old name
 	if attachments, _ := filepath.Glob(n.dir + "/results/*"); len(attachments) != 1 {
 		t.Errorf("the runtime's cache has %v", attachments)
-	}
-}
-
-// With max_conf_num above 1, containerd runs our file for eth0, and the network's own for eth1.
-func TestANetworkThatRunsTwiceIsReported(t *testing.T) {
-	n := newNode(t, "1.0.0")
-	gate := n.install()
-	n.run("ADD")
-	id := strings.Repeat("a", 64)
-	for _, step := range []struct {
-		record   string
-		problems int
-	}{{"pods-" + id + "-eth0", 0}, {"pods-" + id + "-eth1", 1}, {"pods-2-" + id + "-eth1", 0}} {
-		n.write("results/"+step.record, "{}")
-		n.run("ADD")
-		if got := gate.RuntimeProblems(nil); len(got) != step.problems {
-			t.Errorf("beside the record %s, the problems are %v", step.record, got)
-		}
-		os.Remove(n.dir + "/results/" + step.record)
 	}
 }
 

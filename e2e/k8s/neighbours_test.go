@@ -3,6 +3,7 @@ package k8s
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -112,7 +113,7 @@ func TestRuntimeSettingsAreReported(t *testing.T) {
 	crio, containerd := cluster.CRIO, cluster.Containerd
 	crio.Settings = `cni_default_network = "cluster"`
 	containerd.Settings = "max_conf_num = 2"
-	for code, runtime := range map[string]cluster.Runtime{"cni-bypassed": crio, "cni-network-repeated": containerd} {
+	for code, runtime := range map[string]cluster.Runtime{"cni-bypassed": crio, "cni-several-configurations": containerd} {
 		t.Run(code, func(t *testing.T) {
 			w := start(t, cluster.Options{Nodes: 1, Runtime: runtime})
 			const j = 1
@@ -125,6 +126,9 @@ func TestRuntimeSettingsAreReported(t *testing.T) {
 				w.kubectl("run", name, "--image", cluster.PodImage)
 				defer w.kubectl("delete", "pod", name, "--grace-period=1")
 				w.kubectl("wait", "pod", name, "--for=condition=Ready", "--timeout=1h")
+				if addrs := w.inPod(w.podNamed(name), "ip -o -4 address"); strings.Count(addrs, " 10.244.") != 1 {
+					t.Errorf("the pod lacks the cluster's network, or has it twice:\n%s", addrs)
+				}
 				return w.pluginProblemsAre(j, code)
 			})
 		})
