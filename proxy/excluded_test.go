@@ -23,3 +23,12 @@ func TestOnlyPodsOfOtherNamespacesAreExcluded(t *testing.T) {
 		t.Errorf("%v are excluded, and one is starting: %t", got, starting)
 	}
 }
+
+// Istio's sidecar connects from 127.0.0.6 for a pod of any namespace.
+func TestAForwardServesLocalhostAndNoSidecar(t *testing.T) {
+	for client, served := range map[string]bool{"127.0.0.1": true, "::1": true, "127.0.0.6": false, "::6": false} {
+		if refusal := new(Allowed).CheckForwardClient(netip.MustParseAddr(client)); (refusal == nil) != served {
+			t.Errorf("%s gets %v", client, refusal)
+		}
+	}
+}
