@@ -2,6 +2,7 @@ package kube
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -29,7 +30,7 @@ const probeTimeout = 10 * time.Second
 // restoreDetector lists and watches for one reflector, which makes one call at a time.
 type restoreDetector struct {
 	inner *cache.ListWatch
-	// probe lists one object, from etcd's current state.
+	// probe lists at most one object, from etcd's current state.
 	probe func(context.Context) (runtime.Object, error)
 
 	watchEnds time.Time // when the next watch is due, unless something interrupts the present one
@@ -38,13 +39,18 @@ type restoreDetector struct {
 
 // detectRestores returns a ListWatch whose watch expires if etcd has been restored.
 func detectRestores(r resource, inner *cache.ListWatch) *cache.ListWatch {
-	// A selector can make the API server read all objects. One for a name does not, and RBAC may require it.
-	options := metav1.ListOptions{Limit: 1}
-	if strings.HasPrefix(r.fields, "metadata.name=") {
+	// The probe asks for one name, in one namespace if the objects have one. Otherwise the API server would read all objects.
+	options := metav1.ListOptions{FieldSelector: "metadata.name=none"}
+	if strings.HasPrefix(r.fields, "metadata.name=") { // RBAC may allow only that name
 		options.FieldSelector = r.fields
 	}
+	namespace := r.namespace
+	if namespace == "" && slices.Contains([]string{"pods", "services", "endpointslices"}, r.plural) {
+		namespace = metav1.NamespacePublic
+	}
 	d := &restoreDetector{inner: inner, probe: func(ctx context.Context) (runtime.Object, error) {
-		return r.client.Get().Namespace(r.namespace).Resource(r.plural).VersionedParams(&options, metav1.ParameterCodec).Timeout(probeTimeout).Do(ctx).Get()
+		request := r.client.Get().Namespace(namespace).Resource(r.plural).VersionedParams(&options, metav1.ParameterCodec)
+		return request.Timeout(probeTimeout).Do(ctx).Get()
 	}}
 	return &cache.ListWatch{ListWithContextFunc: d.list, WatchFuncWithContext: d.watch}
 }
