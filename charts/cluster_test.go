@@ -139,6 +139,7 @@ func TestRenderingForCiliumNeedsItsValues(t *testing.T) {
 	for options, refused := range map[string]bool{
 		"":                                       true,
 		"-f " + chart + "/platforms/cilium.yaml": false,
+		"--set agent.bpfDir=/sys/fs/bpf":         true,
 		"--set detectPlatform=false":             false,
 		"--is-upgrade":                           false, // as helm diff renders a release
 	} {

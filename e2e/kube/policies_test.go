@@ -264,7 +264,6 @@ func (s policyAPI) guardsServices(t *testing.T) {
 	for spec, words := range map[string]string{
 		"externalIPs: [192.0.2.99, 192.0.2.10]":                                        "192.0.2.10 " + isVIP,
 		"externalIPs: [192.0.2.20]":                                                    isVIP,
-		"externalIPs: [198.19.0.7]":                                                    isVIP,
 		"type: LoadBalancer, loadBalancerIP: '2001:db8:0::11'":                         isVIP,
 		callback + ", allocateLoadBalancerNodePorts: false, externalIPs: [192.0.2.10]": isVIP,
 		callback: opens,
@@ -272,13 +271,17 @@ func (s policyAPI) guardsServices(t *testing.T) {
 		s.refusal(t, words, "create", "-f", service(spec))
 	}
 	for _, spec := range []string{
-		"externalIPs: [192.0.2.99, '2001:db8::12']",
+		"externalIPs: [192.0.2.99, '2001:db8::12', 198.19.0.7]",
 		"type: NodePort",
 		"type: LoadBalancer, loadBalancerClass: example.com/other",
 		callback + ", allocateLoadBalancerNodePorts: false, loadBalancerIP: 192.0.2.10",
 	} {
 		s.do(t, "", "create", "--dry-run=server", "-f", service(spec))
 	}
+
+	s.do(t, `---
+{apiVersion: v1, kind: Service, metadata: {name: named, annotations: {kube-vip.io/loadbalancerIPs: cafe.de}},
+ spec: {type: LoadBalancer, ports: [{port: 443}]}}`, "create", "--dry-run=server", "-f-")
 
 	binding := s.do(t, "", "get", "validatingadmissionpolicybinding", "sallyport-services", "-o=json")
 	s.do(t, binding, "delete", "-f-")

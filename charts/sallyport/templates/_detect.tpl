@@ -141,7 +141,7 @@ With the older group, its API server offers some kinds in the newer one too, but
   {{- include "sallyport.pick" (list . "cilium" (dict "podCIDRs" $pods)) }}
   {{- include "sallyport.detect.memlock" . }}
   {{- $_ := set .p "warnings" $warnings }}
-{{- else if and (.root.Capabilities.APIVersions.Has "cilium.io/v2/CiliumNode") (kindIs "invalid" (.root.Values.agent).bpfDir) }}
+{{- else if and (.root.Capabilities.APIVersions.Has "cilium.io/v2/CiliumNode") (or (kindIs "invalid" (.root.Values.agent).bpfDir) (kindIs "invalid" (.root.Values.kernel).markMask)) }}
   {{- /* Argo CD passes the cluster's APIs, but no objects. Of a cluster the result is a list, be it empty. */}}
   {{- if not (include "sallyport.read" (list "v1" "Node" "" "") | fromJson) }}
     {{- fail "the cluster has Cilium's API, and Helm cannot read Cilium's settings, so the agents would steer no pod: add the values of platforms/cilium.yaml with your cluster.podCIDRs, or set detectPlatform=false if Cilium does not run. For a dry run against a cluster, use --dry-run=server" }}

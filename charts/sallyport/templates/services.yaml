@@ -1,14 +1,13 @@
 {{- /* Sallyport gives a Service only the VIPs of routes that allow its namespace, and only the route's callers. kube-proxy and
 other load balancers would give it any address, and node ports admit any caller.
-Only what a request adds is judged, so that an existing Service stays editable. */ -}}
+Only what a request adds is judged, so that an existing Service stays editable. A block is left out, because other hosts may
+have those of its addresses that no route names. */ -}}
 {{- if include "sallyport.policies" . }}
 {{- include "sallyport.validate.vips" . }}
 {{- $name := printf "%s-services" (include "sallyport.fullname" .) }}
 {{- $addresses := include "sallyport.vips" . | splitList " " }}
-{{- $blocks := list }}
 {{- range .Values.gateway.vips }}
   {{- $addresses = append $addresses (regexFind ",via=[^,@]*" . | trimPrefix ",via=") }}
-  {{- $blocks = append $blocks (include "sallyport.block" .) }}
 {{- end }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
@@ -32,9 +31,11 @@ spec:
       expression: >-
         !variables.unchangedType ? [] :
         {{- include "sallyport.cel.asked" "oldObject" | nindent 8 }}
-    - name: added
+    - name: asked
       expression: >-
-        {{- include "sallyport.cel.asked" "object" | nindent 8 }}.filter(a, !(a in variables.before))
+        {{- include "sallyport.cel.asked" "object" | nindent 8 }}
+    - name: added
+      expression: "variables.asked == variables.before ? [] : variables.asked.filter(a, !(a in variables.before))"
     - name: addresses
       expression: variables.added.filter(a, isIP(a))
     # Other load balancers ignore a Service of Sallyport's class, but kube-proxy does not.
@@ -44,10 +45,9 @@ spec:
         {{- range .Values.tenants }} &&
         !{{ include "sallyport.cel.owns" . }}
         {{- end }} &&
-        ({{ compact $addresses | toJson }}.exists(a, isIP(a) && ip(a) == ip(string(v))) ||
-        {{ compact $blocks | toJson }}.exists(c, isCIDR(c) && cidr(c).containsIP(string(v)))))
+        {{ compact $addresses | toJson }}.exists(a, isIP(a) && ip(a) == ip(string(v))))
   validations:
-    - expression: variables.added.all(a, isIP(a) || !a.matches('^[0-9a-fA-F]*[:.][0-9a-fA-F:.]*$'))
+    - expression: variables.added.all(a, isIP(a) || !a.matches('^([0-9]+[.][0-9.]*|[0-9a-fA-F]*:[0-9a-fA-F:.]*)$'))
       message: "the Service asks for an address whose owner cannot be checked: write it without leading zeros, and an IPv4 address not as IPv6"
     {{- range $tenant, $t := .Values.tenants }}
     - expression: >-
