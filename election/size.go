@@ -41,19 +41,23 @@ func (e Entry) size() int {
 	const fixed, number = 10, 10
 	size := fixed + textSize(e.VIP)
 	duration := cmp.Or(e.Uptime, e.Extension, e.Wait) // an entry has at most one
-	for _, n := range [...]uint64{e.Term >> 32, uint64(e.Sent), uint64(duration), e.For, e.Digest} {
+	termAbove32Bits := e.Term >> 32                   // if it is not zero, the term outgrows its share of fixed
+	for _, n := range [...]uint64{termAbove32Bits, uint64(e.Sent), uint64(duration), e.For, e.Digest} {
 		if n != 0 {
 			size += number
 		}
 	}
 	if e.Health != (Health{}) {
-		size += 3 * number // it is sent twice, and may be the only hint
+		// Health is sent twice (see wire/health.go). The copy in the entry is one number. The copy among the message's hints fits
+		// into two, together with the key and headers of the hints, which Hints.size omits if there is no other hint.
+		const inEntry, inHints = number, 2 * number
+		size += inEntry + inHints
 	}
 	if name := cmp.Or(e.Successor, e.Objector); name != "" {
 		size += 1 + textSize(name)
 	}
 	if e.Kind == Heartbeat && e.Reach != Announced {
-		size += 1 + textSize("+") // one character, and none for Announced
+		size += 1 + textSize("+") // a key, and the Reach as a text of one character; Announced is left out
 	}
 	return size
 }

@@ -8,8 +8,9 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// Store has all pods of the cluster in a compact form (Entry). A gateway needs only some of them to build its rules, such as
-// those that a route selects (see cluster.PodFilter). That subset is called the view, and the method UpdateView returns it.
+// Store has all pods of the cluster in a compact form (Entry). The gateway's view, its cached cluster state, gets only the pods
+// that its rules need, such as those that a route selects (see cluster.PodFilter). Such a pod is "in the view". UpdateView
+// returns these pods, and its caller adds the routes, namespaces and nodes.
 //
 // A Store is safe for concurrent use. The methods that change it report whether UpdateView has to be called again.
 type Store struct {
@@ -18,7 +19,7 @@ type Store struct {
 	mu   sync.Mutex
 	pods *table
 
-	// inView has the pods of the view. A pod keeps its index if it can, so that two views are cheap to compare.
+	// inView has the pods of the view. A pod keeps its index if it can, so that two results of UpdateView are cheap to compare.
 	inView    []cluster.Pod
 	viewIndex map[string]int // in inView, by Key
 
@@ -31,9 +32,10 @@ type Store struct {
 
 	putCallbacks []*putCallback // the subscriptions of OnPut
 
-	// These two sets have addresses that were passed to Keep. They are sync.Maps, because Keep must not wait for mu.
-	pendingKeeps sync.Map // an address stays here until its pod has been added to the view
-	newKeeps     sync.Map // those of pendingKeeps that came after the last UpdateView
+	// Keep must not wait for mu, so it only notes an address in these two sync.Maps. UpdateView adds the pods that are stored
+	// already, and put adds those that appear later.
+	pendingKeeps sync.Map // the addresses whose pod has yet to be added to the view
+	newKeeps     sync.Map // those of pendingKeeps that UpdateView has yet to look up; it tries each only once
 }
 
 // New returns an empty Store for the gateway on a node.
@@ -118,6 +120,10 @@ func (r *Store) Find(namespace, name string) (cluster.Pod, bool) {
 	return cluster.Pod{}, false
 }
 
+// put stores a pod, and reports whether UpdateView has to be called again. That is so in three cases:
+//   - The pod is in the view.
+//   - It replaces another pod with the same name, which was in the view.
+//   - There is no filter, so only UpdateView can tell whether the pod belongs in the view.
 func (r *Store) put(e *Entry) (changed bool) {
 	switch old := r.pods.get(e.Key()); {
 	case old == nil:
@@ -142,6 +148,7 @@ func (r *Store) put(e *Entry) (changed bool) {
 	return changed || r.isInView(e)
 }
 
+// remove deletes a pod, and reports whether it was in the view.
 func (r *Store) remove(key string) bool {
 	if e := r.pods.get(key); e != nil {
 		r.forget(e)

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport/sallyport/cluster"
 )
 
-// UpdateView brings the "view" up to date, and returns it. The view is the part of the Store's pods that the gateway needs:
+// UpdateView returns the pods for the gateway's view. They are those of the Store's pods that the gateway needs:
 //   - the pods that cluster.PodFilter picks for the routes, namespaces and nodes of s (s.Pods is ignored),
 //   - one example pod for each cluster.Fact, such as "pods are dual-stack",
 //   - the pods with an address in extraAddrs, or in s.ReferencedAddrs (Services' endpoints and hostnames' addresses),

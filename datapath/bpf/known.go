@@ -11,8 +11,9 @@ import (
 )
 
 // The agent and the gateway of a host attach programs to the same interfaces as the CNI, and must tell whose a program is. Asking
-// the kernel for a program's name needs CAP_SYS_ADMIN. So the process that knows a program binds an abstract socket that is named
-// after its ID, in the host's network namespace. The socket lives as long as the process.
+// the kernel for a program's name needs CAP_SYS_ADMIN. So the process that has loaded or recognised a program labels it: it binds
+// an abstract Unix socket in the host's network namespace, such as "@sallyport/bpf/catching/42" for the program with the ID 42.
+// Another process checks for that label by connecting to the socket. No data is sent, and the socket closes with its process.
 
 // Kind says what an attached program is. It is the start of its sockets' names.
 type Kind string
@@ -21,7 +22,7 @@ type Kind string
 const (
 	Unknown  Kind = ""
 	FastPath Kind = "@sallyport/bpf/"
-	Catching Kind = "@sallyport/bpf/catching/" // hands pods' packets to netfilter
+	Catching Kind = "@sallyport/bpf/catching/" // a program of cilium.Catcher, which hands pods' packets to netfilter
 	OfCilium Kind = "@sallyport/bpf/cilium/"
 	OfCalico Kind = "@sallyport/bpf/calico/"
 )
@@ -29,7 +30,7 @@ const (
 // IsCNI reports whether the kind is a CNI's.
 func (k Kind) IsCNI() bool { return k == OfCilium || k == OfCalico }
 
-// Name is the ID of a program or of a CNI's link, with its kind.
+// Name is the name of one socket: a kind, followed by the ID of a program or of a CNI's link.
 type Name struct {
 	Kind Kind
 	ID   uint32
@@ -39,11 +40,12 @@ func (n Name) socket() *net.UnixAddr {
 	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprint(string(n.Kind), n.ID)}
 }
 
-// seenNames has the names that this process has bound, which spares it a system call for each question. It also has those that
-// another process has bound, because pinned programs outlive an agent. The kernel does not reuse an ID soon.
+// seenNames caches the names that this process has bound or connected to, which saves KindOf its system calls. The name of
+// another process stays here after its socket has closed, because pinned programs outlive an agent. The kernel does not reuse an
+// ID soon.
 var seenNames sync.Map
 
-// KindOf returns what a running process of this host knows a program to be.
+// KindOf returns the kind under which a process of this host has bound a socket for the program, or Unknown.
 func KindOf(p link.AttachedProgram) Kind {
 	linkID, _ := p.LinkID()
 	names := []Name{{FastPath, uint32(p.ID)}, {Catching, uint32(p.ID)}, {OfCilium, uint32(linkID)}, {OfCalico, uint32(linkID)}}
@@ -62,10 +64,10 @@ func KindOf(p link.AttachedProgram) Kind {
 	return Unknown
 }
 
-// Known has the names that their owner has made known to the host's processes.
+// Known holds the sockets that this process has bound, one for each program or link that it labels.
 type Known map[Name]*net.UnixConn
 
-// Add makes a name known.
+// Add binds the socket with the name, unless known has it already. KindOf then finds it from every process of the host.
 func (known Known) Add(n Name) error {
 	if known[n] != nil {
 		return nil
@@ -94,7 +96,7 @@ func (known Known) AddPrograms(k Kind, programs ...*ebpf.Program) error {
 	return nil
 }
 
-// Keep withdraws all other names.
+// Keep closes and forgets the sockets that are not in names.
 func (known Known) Keep(names map[Name]bool) error {
 	var errs []error
 	for n, c := range known {

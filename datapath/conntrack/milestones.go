@@ -34,14 +34,20 @@ const (
 	// manyEntries is the size from which a table counts as large. The kernel needs 3 ms to skip that many entries, and 25 ms to
 	// return them.
 	manyEntries = 10_000
-	// A walk is "dense" if it returns at least denseFactor real entries for each milestone that it has, or would need. It then
-	// fills even a large buffer soon, and a large buffer saves a third of the CPU time. A filtered walk finds out whether it is
-	// dense when it has read its first densitySample milestones.
+	// A walk is "dense" if it returns so many real entries that even a large buffer fills soon. It then uses one, which saves a
+	// third of the CPU time. The threshold is denseFactor real entries for each milestone:
+	//   - A plain walk has no milestones. It compares the own entries with the milestones that a filtered walk would insert.
+	//   - A filtered walk counts the real entries that arrive with its first densitySample milestones.
 	denseFactor   = 16
 	densitySample = 16
 	// Milestones are inserted only if the table has room for spareFactor times as many. In a full table, a new entry evicts
 	// another.
 	spareFactor = 8
+	// The own entries can split a plain walk in place of milestones if they are at least splitFactor times as many.
+	splitFactor = 2
+	// Skipping an entry is much cheaper than returning it (see manyEntries). So further filtered walks may skip up to
+	// skipsPerEntry entries for each one that a plain walk would return.
+	skipsPerEntry = 4
 )
 
 // tableUsage describes how full the host's conntrack table is.
@@ -73,10 +79,11 @@ func (c tableUsage) walks(f Filter) []walk {
 	milestoneCount := min(128+c.all/512, 4096) // enough to fill a buffer about every 3 ms
 	plain := []walk{{dense: c.ownEntries >= denseFactor*milestoneCount}}
 	filtered := walk{mark: f.Mark, zone: f.Zone, milestones: milestoneCount}
+	mustBeSplit := c.all >= manyEntries || c.realTime // the walk would block the CPU for too long
 	switch {
 	case c.free < spareFactor*milestoneCount:
 		return plain
-	case c.ownEntries < 2*milestoneCount && (c.all >= manyEntries || c.realTime): // too few own entries to split a long walk
+	case mustBeSplit && c.ownEntries < splitFactor*milestoneCount:
 		return []walk{filtered}
 	case c.ownEntries < manyEntries: // few enough to read them all
 		return plain
@@ -95,7 +102,7 @@ func (c tableUsage) walks(f Filter) []walk {
 	switch {
 	// Each walk after the first skips through the whole table again. Use several only if that is cheaper than one plain walk,
 	// which returns all own entries.
-	case len(bySource) > 0 && (len(bySource)-1)*c.all <= 4*c.ownEntries:
+	case len(bySource) > 0 && (len(bySource)-1)*c.all <= skipsPerEntry*c.ownEntries:
 		return bySource
 	// Otherwise filter by the mark or the zone alone, if f has one.
 	case f.Mark.Mask != 0 || f.Zone != 0:

@@ -41,8 +41,8 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var failures []failure
-	// For how many ticks each VIP has had a problem. The map starts empty, and replaces w.problemTicks at the end.
-	newProblemTicks := map[netip.Addr]int{}
+	// The VIPs for which the loop has found a failed path so far, and for how many ticks in a row each has had one.
+	problemTicks := map[netip.Addr]int{}
 	for _, p := range w.paths {
 		// The verdict also depends on whether this gateway holds the VIP (Leased).
 		verdict := w.nextHopProbers[p.link].Verdict(p.Request, w.cfg.Leased(p.vip))
@@ -67,17 +67,19 @@ func (w *Watch) evaluatePaths() (problems, notes []cluster.Problem) {
 			kind = cluster.SwitchPortRefusesVIP
 		}
 		problem := kind.On(object, message).Harming(p.vip)
-		if newProblemTicks[p.vip] <= secondFaultAfterTicks { // the entry is 0 until one of the VIP's paths has failed
+		// NextHopSilent declares the fault SecondNextHop too. Only a VIP's further failed paths keep it, and only after the delay.
+		ticks, isFurtherPath := problemTicks[p.vip]
+		if !isFurtherPath || ticks <= secondFaultAfterTicks {
 			problem.Harm.Fault &^= cluster.SecondNextHop
 		}
-		newProblemTicks[p.vip] = w.problemTicks[p.vip] + 1
+		problemTicks[p.vip] = w.problemTicks[p.vip] + 1
 		problems = append(problems, problem)
 		if w.isDown(p, verdict) {
 			failures = append(failures, failure{p, problem, w.blockWorks(p)})
 		}
 	}
 	w.failures.Store(&failures)
-	w.problemTicks = newProblemTicks
+	w.problemTicks = problemTicks
 	return problems, notes
 }
 

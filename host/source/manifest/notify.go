@@ -12,15 +12,19 @@ import (
 	"github.com/sallyport/sallyport/internal/reconcile"
 )
 
-// notifier lets a Source rest between its full scans while nothing changes. Notifications only bring the next poll forward: the
-// polls find the changes, also on a file system that sends none. A nil notifier never rests.
+// A Source finds changes by polling. An ordinary poll compares each directory's "stamp", its stat(2) result, with the last one.
+// A "full scan" is a poll that checks every file too (see fullScanEvery). To save CPU time, a Source with nothing left to do
+// "rests": it skips the ordinary polls until inotify reports a change, or the next full scan is due. On a file system that sends
+// no notifications, the full scans still find every change.
+
+// notifier collects the inotify notifications for a Source. With a nil notifier, the Source never rests.
 type notifier struct {
 	watcher *fsnotify.Watcher
 	changed reconcile.Signal
 
 	mu    sync.Mutex
 	paths map[string]bool // with a notification since the last poll
-	lost  bool            // there were more
+	lost  bool            // paths is incomplete, because it or the kernel's queue has overflowed
 }
 
 // maxNotified limits the memory for the notifications that arrive during a slow poll.
@@ -59,8 +63,9 @@ func (n *notifier) note(path string, lost bool) {
 	}
 }
 
-// take returns the paths that have changed since the last call, so that a poll need not check their neighbours. It returns nil
-// if any file may have changed. That includes a switched link or directory, as in a ConfigMap's volume.
+// take returns the paths that have changed since the last call, so that a poll need not check the other files of their
+// directories. It returns nil if any file may have changed. That includes a switched link or directory, as in a ConfigMap's
+// volume.
 func (n *notifier) take() map[string]bool {
 	if n == nil {
 		return nil
@@ -70,7 +75,7 @@ func (n *notifier) take() map[string]bool {
 	n.paths = map[string]bool{}
 	n.lost = false
 	n.mu.Unlock()
-	if lost || len(paths) == 0 { // without notifications, only a directory's stamp tells of a change
+	if lost || len(paths) == 0 { // the poll then checks all files of each directory whose stamp has changed
 		return nil
 	}
 	for path := range paths {
@@ -93,9 +98,16 @@ func (n *notifier) unwatch(dir string) {
 	}
 }
 
+// mayRest reports whether only a new change can give the next poll any work. That needs a readable directory (root), a finished
+// first load (ready), and no changed or deleted file that waits for a later poll.
+func (s *Source) mayRest() bool {
+	hasWaitingFiles := len(s.waiting) > 0 || len(s.pendingDeletions.paths) > 0
+	return s.notifier != nil && s.root != nil && s.ready && !hasWaitingFiles
+}
+
 // awaitPoll waits until the next poll is due, and reports false if the context ends first.
 func (s *Source) awaitPoll(ctx context.Context) bool {
-	if s.notifier != nil && s.ready && s.root != nil && len(s.waiting) == 0 && len(s.pendingDeletions.paths) == 0 {
+	if s.mayRest() {
 		select {
 		case <-ctx.Done():
 		case <-s.notifier.changed:

@@ -85,9 +85,7 @@ func keepSince(c *Condition, before Condition, now time.Time) {
 //   - The holder of the lowest VIP that has one. Only the VIPs that all gateways are configured with count.
 //   - The first of the reachable voters.
 //
-// Nobody writes while a VIP of the route has been without a holder for less than NoHolderGrace, because it may just be moving.
-//
-// In a partition, each side may choose its own writer. The two checks of r.Status.Programmed keep those writers from overwriting
+// In a partition, each side may choose its own writer. hasHolderOutOfSight and saysNoHolder keep those writers from overwriting
 // each other's status forever.
 func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	vips := s.vipsOf(r)
@@ -95,45 +93,47 @@ func (s ReplicaState) IsWriterOf(r Route, now time.Time) bool {
 	if len(s.Abandoned) > 0 {
 		return slices.ContainsFunc(vips, func(v status.VIP) bool { return slices.Contains(s.Abandoned, v.Addr) })
 	}
-	if s.hasVIPOnlyOnOthers(r) {
+	if s.hasVIPOnlyOnOthers(r) || mayBeMoving(vips, now) || hasHolderOutOfSight(r, vips) {
 		return false
 	}
-	isInGrace := func(v status.VIP) bool { return v.Holder == "" && now.Sub(v.Since) < NoHolderGrace }
-	if len(vips) > 1 && slices.ContainsFunc(vips[1:], isInGrace) {
-		return false
-	}
-	hasConfiguredVIP := len(vips) > 0
-	var vip status.VIP
-	if hasConfiguredVIP {
-		vip = vips[0]
-	}
-	if vip.Holder != "" {
-		return vip.Held // this gateway is the holder
-	}
-	if hasConfiguredVIP {
-		if now.Sub(vip.Since) < NoHolderGrace {
-			return false
-		}
-		// If Programmed has become true since this replica lost sight of the holder, another replica sees a holder. Leave its
-		// status alone.
-		if p := r.Status.Programmed; p.Status == True && p.Since.After(vip.Since) {
-			return false
-		}
+	if len(vips) > 0 && vips[0].Holder != "" {
+		return vips[0].Held // this gateway is the holder
 	}
 	all := slices.SortedFunc(slices.Values(s.VIPs), func(a, b status.VIP) int { return a.Addr.Compare(b.Addr) })
-	for _, v := range all {
-		if v.Holder != "" && !slices.Contains(s.NotOnAllGateways, v.Addr.String()) {
-			return v.Held
-		}
+	if i := slices.IndexFunc(all, s.isSharedAndHasHolder); i >= 0 {
+		return all[i].Held
 	}
+	return len(all) > 0 && s.writesAsFirstVoter(all[0], now) && !saysNoHolder(r)
+}
+
+// mayBeMoving reports whether one of the VIPs has been without a holder for less than NoHolderGrace.
+func mayBeMoving(vips []status.VIP, now time.Time) bool {
+	return slices.ContainsFunc(vips, func(v status.VIP) bool { return v.Holder == "" && now.Sub(v.Since) < NoHolderGrace })
+}
+
+// hasHolderOutOfSight reports whether another replica sees a holder of the route's first VIP, although this one sees none. That
+// is so if Programmed has become true since this replica lost sight of the holder.
+func hasHolderOutOfSight(r Route, vips []status.VIP) bool {
 	p := r.Status.Programmed
-	// No VIP has a holder, so the first voter writes, once the lowest VIP has had none for NoHolderGrace. It does not write if
-	// this generation's status already says NoHolder, which the other side of a partition may have written.
-	saysNoHolder := p.Reason == NoHolder && p.ObservedGeneration == r.Generation
-	if len(all) == 0 || now.Sub(all[0].Since) < NoHolderGrace || saysNoHolder {
-		return false
-	}
-	return len(all[0].Voters) > 0 && all[0].Voters[0] == s.Name
+	return len(vips) > 0 && vips[0].Holder == "" && p.Status == True && p.Since.After(vips[0].Since)
+}
+
+// isSharedAndHasHolder reports whether all gateways are configured with the VIP, and one of them holds it.
+func (s ReplicaState) isSharedAndHasHolder(v status.VIP) bool {
+	return v.Holder != "" && !slices.Contains(s.NotOnAllGateways, v.Addr.String())
+}
+
+// writesAsFirstVoter reports whether this replica is the first reachable voter of the lowest VIP, and has waited NoHolderGrace
+// for a holder.
+func (s ReplicaState) writesAsFirstVoter(lowest status.VIP, now time.Time) bool {
+	return len(lowest.Voters) > 0 && lowest.Voters[0] == s.Name && now.Sub(lowest.Since) >= NoHolderGrace
+}
+
+// saysNoHolder reports whether the status of the route's current generation has the reason NoHolder already. The other side of
+// a partition may have written it.
+func saysNoHolder(r Route) bool {
+	p := r.Status.Programmed
+	return p.Reason == NoHolder && p.ObservedGeneration == r.Generation
 }
 
 // hasVIPOnlyOnOthers reports whether the route has a VIP that only other gateways know, as during a rollout.
@@ -262,7 +262,8 @@ func (s ReplicaState) programmed(vips []status.VIP, accepted Condition, problems
 		if c.Status != True && all.Status == True {
 			all.Status, all.Reason = c.Status, c.Reason
 		}
-		if c.Status != True && len(vips) > 2 { // put the faults first, because a long message is cut short
+		// One or two VIPs keep the route's order. With more, the faults come first, because brief cuts a long message short.
+		if c.Status != True && len(vips) > 2 {
 			messages = slices.Insert(messages, faults, c.Message)
 			faults++
 			continue
