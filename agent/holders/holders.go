@@ -57,7 +57,8 @@ const reportEvery = time.Second
 
 // ReportNewPod reports a new pod's addresses to the holders of its VIPs, which have no other source for them yet. It repeats that
 // while unconfirmed returns true, which is until the API server shows the addresses. After each round of reports it calls ready,
-// which lets the pod start, whether or not the holders have answered.
+// which lets the pod start, whether or not the holders have answered. So ready must tolerate several calls. If the pod needs no
+// report, ready is not called, and the caller must let the pod start when ReportNewPod returns.
 func (r *Reporter) ReportNewPod(ctx context.Context, pod cluster.Arrival, plan func() cluster.Plan, unconfirmed func(cluster.Arrival) bool, ready func()) {
 	for ctx.Err() == nil && unconfirmed(pod) {
 		round, cancel := context.WithTimeout(ctx, reportEvery)

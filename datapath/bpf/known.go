@@ -14,6 +14,9 @@ import (
 // the kernel for a program's name needs CAP_SYS_ADMIN. So the process that has loaded or recognised a program labels it: it binds
 // an abstract Unix socket in the host's network namespace, such as "@sallyport/bpf/catching/42" for the program with the ID 42.
 // Another process checks for that label by connecting to the socket. No data is sent, and the socket closes with its process.
+//
+// An abstract socket has no permissions, so any process in the host's network namespace can bind such a name. A name that is
+// taken keeps the fast path from starting. A false label makes the fast path accept, and so bypass, other software's program.
 
 // Kind says what an attached program is. It is the start of its sockets' names.
 type Kind string

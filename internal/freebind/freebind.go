@@ -18,7 +18,8 @@ func Listen(ctx context.Context, at netip.AddrPort) (net.Listener, error) {
 		if network == "tcp6" {
 			level, option = unix.IPPROTO_IPV6, unix.IPV6_FREEBIND
 		}
-		return errors.Join(c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, option, 1) }), err)
+		controlErr := c.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), level, option, 1) })
+		return errors.Join(controlErr, err)
 	}}
 	// Go listens with MPTCP by default. An MPTCP socket lacks TCP_SAVE_SYN, which package holderapi sets on this listener.
 	free.SetMultipathTCP(false)

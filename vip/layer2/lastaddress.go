@@ -32,15 +32,31 @@ func (h *Host) routesLostWith(a address) ([]netlink.Route, error) {
 	if slices.ContainsFunc(all, func(o address) bool { return o.index == a.index && o.addr.Is4() && o.addr != a.addr }) {
 		return nil, nil
 	}
-	routes, err := listwatch.RetryDump(func() ([]netlink.Route, error) {
-		onInterface := &netlink.Route{LinkIndex: a.index}
-		return h.links.RouteListFiltered(netlink.FAMILY_V4, onInterface, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_OIF)
+	routes, err := listwatch.RetryDump(func() (routes []netlink.Route, _ error) {
+		collect := func(r netlink.Route) bool {
+			if usesOnly(r, a.index) {
+				routes = append(routes, r)
+			}
+			return true
+		}
+		// The filter selects all tables. RT_FILTER_OIF would leave out every multipath route.
+		err := h.links.RouteListFilteredIter(netlink.FAMILY_V4, &netlink.Route{}, netlink.RT_FILTER_TABLE, collect)
+		return routes, err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the routes of interface %d: %w", a.index, err)
 	}
 	goesWithAddr := func(r netlink.Route) bool { return r.Protocol == unix.RTPROT_KERNEL || r.Src.Equal(a.addr.AsSlice()) }
 	return slices.DeleteFunc(routes, goesWithAddr), nil
+}
+
+// usesOnly reports whether all of a route's next hops are on the interface. A multipath route with a next hop on another
+// interface stays in the kernel (fib_sync_down_dev, net/ipv4/fib_semantics.c).
+func usesOnly(r netlink.Route, index int) bool {
+	if len(r.MultiPath) == 0 {
+		return r.LinkIndex == index
+	}
+	return !slices.ContainsFunc(r.MultiPath, func(hop *netlink.NexthopInfo) bool { return hop.LinkIndex != index })
 }
 
 // restoreRoutes adds routes again that were removed with an address. On-link routes come first, because the others
@@ -51,6 +67,9 @@ func (h *Host) restoreRoutes(routes []netlink.Route) error {
 	for i := range routes {
 		r := &routes[i]
 		r.Flags &= int(netlink.FLAG_ONLINK) // only the kernel may set the other flags
+		for _, hop := range r.MultiPath {
+			hop.Flags &= int(netlink.FLAG_ONLINK)
+		}
 		err := h.links.RouteAdd(r)
 		isNeedless := errors.Is(err, unix.EEXIST) || errors.Is(err, unix.ENETDOWN) || errors.Is(err, unix.ENODEV)
 		if err != nil && !isNeedless {

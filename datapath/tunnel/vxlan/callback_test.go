@@ -68,9 +68,10 @@ func TestTheOuterSourceTellsTheVIP(t *testing.T) {
 func (l *lab) call(s *stack, mark uint32) {
 	l.t.Helper()
 	d := net.Dialer{LocalAddr: &net.UDPAddr{IP: s.partner.AsSlice()}, Control: func(_, _ string, c syscall.RawConn) (err error) {
-		return errors.Join(c.Control(func(fd uintptr) {
+		controlErr := c.Control(func(fd uintptr) {
 			err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_MARK, int(mark))
-		}), err)
+		})
+		return errors.Join(controlErr, err)
 	}}
 	if err := l.two.Do(func() error {
 		c, err := d.DialContext(context.Background(), "udp", netip.AddrPortFrom(s.pod, 8443).String())

@@ -149,9 +149,10 @@ func (l *lab) twoHosts(stacks ...*stack) (one, two *Applier) {
 func (l *lab) echo(s *stack, mark uint32) {
 	l.t.Helper()
 	lc := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) (err error) {
-		return errors.Join(c.Control(func(fd uintptr) {
+		controlErr := c.Control(func(fd uintptr) {
 			err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_MARK, int(mark))
-		}), err)
+		})
+		return errors.Join(controlErr, err)
 	}}
 	var server net.PacketConn
 	err := l.two.Do(func() (err error) {
@@ -180,13 +181,14 @@ func (l *lab) echo(s *stack, mark uint32) {
 func (l *lab) dial(s *stack) *net.UDPConn {
 	l.t.Helper()
 	d := net.Dialer{Control: func(_, _ string, c syscall.RawConn) (err error) {
-		return errors.Join(c.Control(func(fd uintptr) {
+		controlErr := c.Control(func(fd uintptr) {
 			if s == ipv6 {
 				err = unix.SetsockoptInt(int(fd), unix.IPPROTO_IPV6, unix.IPV6_MTU_DISCOVER, unix.IPV6_PMTUDISC_DO)
 			} else {
 				err = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_DO)
 			}
-		}), err)
+		})
+		return errors.Join(controlErr, err)
 	}}
 	var c net.Conn
 	err := l.pod.Do(func() (err error) {
@@ -363,13 +365,14 @@ func TestInnerMTU(t *testing.T) {
 				t.Fatal(err)
 			}
 			mtu := 0
-			if err := errors.Join(raw.Control(func(fd uintptr) {
+			controlErr := raw.Control(func(fd uintptr) {
 				if s == ipv6 {
 					mtu, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_IPV6, unix.IPV6_MTU)
 				} else {
 					mtu, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU)
 				}
-			}), err); err != nil {
+			})
+			if err := errors.Join(controlErr, err); err != nil {
 				t.Fatal(err)
 			}
 			if mtu != 1500-s.overhead {

@@ -2,6 +2,7 @@ package tcx
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -57,12 +58,18 @@ func findUnderlays(local netip.Addr, tunnel int) (found Interfaces, why string, 
 	if found, err = usableOf(indexes, rejected); err != nil || found[0] != 0 {
 		return found, "", err
 	}
-	for name, why := range rejected {
-		if why == whyFiltered {
-			return found, name + ": " + why, nil
+	return found, whyNoUnderlays(local, rejected), nil
+}
+
+// whyNoUnderlays picks one reason from those of the rejected interfaces. It picks the same one each time, so that the status
+// does not change between two scans of the same host.
+func whyNoUnderlays(local netip.Addr, rejected map[string]string) string {
+	for _, name := range slices.Sorted(maps.Keys(rejected)) {
+		if rejected[name] == whyFiltered {
+			return name + ": " + whyFiltered
 		}
 	}
-	return found, fmt.Sprintf("%s is on no Ethernet interface", local), nil
+	return fmt.Sprintf("%s is on no Ethernet interface", local)
 }
 
 // eachAddress calls each for the host's addresses of a family. Call it through listwatch.RetryDump, because a change of the

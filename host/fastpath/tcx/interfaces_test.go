@@ -24,3 +24,12 @@ func TestOnlyAnInterfacesOwnAddressCounts(t *testing.T) {
 		}
 	}
 }
+
+func TestTheFirstFilteredUnderlayIsReported(t *testing.T) {
+	rejected := map[string]string{"ens2": whyFiltered, "ens1": whyFiltered, "ens0": whyNoEthernet}
+	for range 100 { // a map's order varies
+		if got, want := whyNoUnderlays(netip.MustParseAddr("192.0.2.1"), rejected), "ens1: "+whyFiltered; got != want {
+			t.Fatalf("the reason is %q, want %q", got, want)
+		}
+	}
+}
