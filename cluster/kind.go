@@ -29,7 +29,9 @@ type ProblemKind struct {
 	CausesOthers bool   // it is listed first, because other problems often follow from it
 	OwnCause     bool   // each problem has a cause of its own, so a summary does not show one for all
 	Meaning      string // for the manual
-	Fix          string // in general terms: a problem's message has the details
+	// Fix says what to do. Only a kind that is reported with Advise, or whose Fix is read by name, has one. For all other kinds,
+	// the code that finds the problem writes the fix into the message.
+	Fix string
 }
 
 // Severity says how urgent a Problem is.
@@ -86,7 +88,8 @@ func (k *ProblemKind) OnField(object Object, field, message string) Problem {
 	}
 }
 
-// Advise returns a problem whose message is what was found, followed by the kind's Fix.
+// Advise returns a problem whose message is what was found, followed by the kind's Fix. Call it on the kind's own name, and not
+// on a variable, so that a test can check that the kind has a Fix.
 func (k *ProblemKind) Advise(object Object, found string) Problem {
 	return k.On(object, found).WithFix(k.Fix)
 }

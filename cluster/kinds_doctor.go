@@ -122,12 +122,10 @@ var (
 	NeighbourTableSmall = declare(ProblemKind{
 		Code: "neighbour-table-small", Check: "neighbours",
 		Meaning: "a gateway's neighbour table is too small for its link",
-		Fix:     "raise gc_thresh2 and gc_thresh3",
 	})
 	GROMergesUDP = declare(ProblemKind{
 		Code: "gro-merges-udp", Check: "offload",
 		Meaning: "GRO merges forwarded UDP on a gateway's interface",
-		Fix:     "turn the feature off with ethtool -K",
 	})
 	PodSendsTunnels = declare(ProblemKind{
 		Code: "pod-sends-tunnels", Severity: Info, Check: "offload",
@@ -157,12 +155,10 @@ var (
 	PreflightKernel = declare(ProblemKind{
 		Code: "preflight-kernel", Severity: Error, Check: "preflight",
 		Meaning: "the kernel lacks a driver or a build option",
-		Fix:     "use a kernel that has it",
 	})
 	PreflightPort = declare(ProblemKind{
 		Code: "preflight-port", Severity: Error, Check: "preflight",
 		Meaning: "a port is in use, or given twice",
-		Fix:     "choose another port",
 	})
 	PreflightForwarding = declare(ProblemKind{
 		Code: "preflight-forwarding", Severity: Error, Check: "preflight",
@@ -172,7 +168,6 @@ var (
 	PreflightInterface = declare(ProblemKind{
 		Code: "preflight-interface", Severity: Error, Check: "preflight",
 		Meaning: "a VIP's interface or uplink is missing, down or has too small an MTU",
-		Fix:     "correct --vip, or the interface",
 	})
 	PreflightVIPInUse = declare(ProblemKind{
 		Code: "preflight-vip-in-use", Severity: Error, Check: "preflight",

@@ -21,12 +21,10 @@ var (
 		Code: "pods-prevented", Reason: Misconfigured, Severity: Error, Check: "installation",
 		CausesOthers: true, OwnCause: true,
 		Meaning: "gateway or agent pods are scaled down or rejected",
-		Fix:     "remove the cause, and repeat the helm command",
 	})
 	PodsMissing = declare(ProblemKind{
 		Code: "pods-missing", Reason: Misconfigured, Check: "installation", CausesOthers: true, OwnCause: true,
 		Meaning: "gateway or agent pods do not exist yet",
-		Fix:     "see the namespace's events",
 	})
 	VolumeMissing = declare(ProblemKind{
 		Code: "volume-missing", Reason: Misconfigured, Check: "installation", CausesOthers: true,
@@ -36,27 +34,22 @@ var (
 	ReleasePending = declare(ProblemKind{
 		Code: "release-pending", Reason: Misconfigured, Severity: Info, Check: "installation", CausesOthers: true,
 		Meaning: "helm is running, or was killed",
-		Fix:     "if helm no longer runs, roll back to the pending revision",
 	})
 	UninstallUnfinished = declare(ProblemKind{
 		Code: "uninstall-unfinished", Reason: Misconfigured, Check: "installation", CausesOthers: true,
 		Meaning: "helm uninstall has not finished, or has left its pods",
-		Fix:     "repeat it, or run the command that the message gives",
 	})
 	RolloutStopped = declare(ProblemKind{
 		Code: "rollout-stopped", Reason: Misconfigured, Check: "installation", CausesOthers: true,
 		Meaning: "a new gateway pod does not become ready",
-		Fix:     "correct the cause that this pod reports, and repeat the helm command",
 	})
 	NodeWaitsForAgent = declare(ProblemKind{
 		Code: "node-waits-for-agent", Reason: Misconfigured, Severity: Error, Check: "installation", CausesOthers: true,
 		Meaning: "a node gets no new pods until its agent has rules",
-		Fix:     "repair the node's agent",
 	})
 	NodeLostAgent = declare(ProblemKind{
 		Code: "node-lost-agent", Reason: Misconfigured, Check: "installation", CausesOthers: true,
 		Meaning: "a node has Sallyport's rules and CNI plugin, but no agent pod",
-		Fix:     "let an agent run there, or clean the node with the command that the message gives",
 	})
 	NodePolicySkipped = declare(ProblemKind{
 		Code: "node-policy-skipped", Reason: Misconfigured, Check: "installation",
@@ -71,6 +64,5 @@ var (
 	PodUnhealthy = declare(ProblemKind{
 		Code: "pod-unhealthy", Check: "installation", CausesOthers: true,
 		Meaning: "a gateway or agent does not run, answer or apply its rules",
-		Fix:     "fix the cause that the message gives",
 	})
 )

@@ -48,8 +48,8 @@ func TestProblemsPageHasEveryKind(t *testing.T) {
 	const others = "Other codes" // the heading of the kinds without a reason
 	entries := map[string]string{}
 	for _, k := range cluster.ProblemKinds() {
-		if !regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)+$`).MatchString(string(k.Code)) || k.Meaning == "" || k.Fix == "" {
-			t.Errorf("%+v needs a code of lower-case words, a meaning and a fix", *k)
+		if !regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)+$`).MatchString(string(k.Code)) || k.Meaning == "" {
+			t.Errorf("%+v needs a code of lower-case words, and a meaning", *k)
 		}
 		entries[cmp.Or(string(k.Reason), others)] += problemEntry(k)
 	}
@@ -77,7 +77,8 @@ func TestProblemsPageHasEveryKind(t *testing.T) {
 	}
 }
 
-// A Problem that is written as a literal has no code, and a kind that nothing reports misleads the manual's reader.
+// A Problem that is written as a literal has no code, and a kind that nothing reports misleads the manual's reader. A kind
+// whose Fix is read must have one.
 func TestProblemsAndKindsMatch(t *testing.T) {
 	literal := regexp.MustCompile(`Problem\{+\s*(Object|Reason|Message):`)
 	var programs, declarations strings.Builder
@@ -97,13 +98,24 @@ func TestProblemsAndKindsMatch(t *testing.T) {
 		}
 		return nil
 	})
-	kinds := regexp.MustCompile(`(\w+) = declare`).FindAllStringSubmatch(declarations.String(), -1)
+	kinds := regexp.MustCompile(`(\w+) = declare\(ProblemKind\{\s*Code: +"(.*?)"`).FindAllStringSubmatch(declarations.String(), -1)
 	if err != nil || len(kinds) != len(cluster.ProblemKinds()) {
 		t.Fatalf("%d declarations were found: %v", len(kinds), err)
 	}
+	fixes := map[string]string{} // by the kind's name
 	for _, m := range kinds {
+		kind, _ := cluster.Code(m[2]).Kind()
+		fixes[m[1]] = kind.Fix
 		if !strings.Contains(programs.String(), m[1]) {
 			t.Errorf("nothing reports cluster.%s", m[1])
+		}
+	}
+	for _, m := range regexp.MustCompile(`(\w+)\.(Advise|Fix)\b`).FindAllStringSubmatch(programs.String(), -1) {
+		switch fix, isKind := fixes[m[1]]; {
+		case isKind && fix == "":
+			t.Errorf("cluster.%s is used, but the kind has no Fix", m[0])
+		case m[1] == "kind":
+			t.Errorf("%s hides which kinds need a Fix: use each kind's name", m[0])
 		}
 	}
 }

@@ -217,11 +217,12 @@ const ciliumHostFirewall = "if Cilium's host firewall is on, a CiliumClusterwide
 // connections was answered.
 func (p Path) silences() (out []cluster.Problem) {
 	if p.Error == "" && p.LargestReturned == 0 && !p.TCPConnected {
-		kind := cluster.VIPUnreachable
+		const found = "no ping of any size comes back"
 		if p.Answered {
-			kind = cluster.VIPFiltered
+			out = append(out, cluster.VIPFiltered.Advise(p.object(), found))
+		} else {
+			out = append(out, cluster.VIPUnreachable.Advise(p.object(), found))
 		}
-		out = append(out, kind.Advise(p.object(), "no ping of any size comes back"))
 	}
 	if p.Unanswered > 0 {
 		found := fmt.Sprintf("%d recent connections from this node's pods got no reply, and none succeeded", p.Unanswered)
