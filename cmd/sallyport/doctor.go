@@ -31,7 +31,7 @@ func doctorCommand() *cobra.Command {
   - the holder of each VIP, and conntrack replication
   - versions, clocks and scheduling priority
   - the path MTU to each VIP and back, with pings
-  - ARP sysctls, kube-proxy's addresses, host firewalls and earlier masquerade rules
+  - ARP sysctls, kube-proxy's addresses and host firewalls
   - kernel features, and the size of the conntrack table
 docs/troubleshooting.md has an entry for each check.
 
