@@ -18,7 +18,8 @@ import (
 const (
 	// MultusEnv also has the manifests multus-daemonset.yml and multus-daemonset-thick.yml.
 	MultusEnv = "MULTUS_BIN"
-	// IstioEnv also has istio-cni.yaml, which is the chart istio-cni, rendered for the namespace kube-system.
+	// IstioEnv also has istio-cni.yaml, which is the chart istio-cni, rendered for the namespace kube-system. Give its pods
+	// hostNetwork: after a power cut, Istio 1.29's plugin refuses every pod until its own one has started.
 	IstioEnv = "ISTIO_BIN"
 )
 

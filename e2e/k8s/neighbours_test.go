@@ -126,7 +126,7 @@ func TestRuntimeSettingsAreReported(t *testing.T) {
 				w.kubectl("run", name, "--image", cluster.PodImage)
 				defer w.kubectl("delete", "pod", name, "--grace-period=1")
 				w.kubectl("wait", "pod", name, "--for=condition=Ready", "--timeout=1h")
-				if addrs := w.inPod(w.podNamed(name), "ip -o -4 address"); strings.Count(addrs, " 10.244.") != 1 {
+				if addrs := w.inPod(w.podNamed(name), "ip -o -4 address"); strings.Count(addrs, "inet 10.244.") != 1 {
 					t.Errorf("the pod lacks the cluster's network, or has it twice:\n%s", addrs)
 				}
 				return w.pluginProblemsAre(j, code)
