@@ -32,7 +32,7 @@ func (s *restartingServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	case query.Has("sendInitialEvents"):
 		return answer(http.StatusUnprocessableEntity, "")
 	case !query.Has("watch"):
-		if !s.expired.IsZero() && query.Get("limit") != "1" { // not the probe for a restore
+		if !s.expired.IsZero() && query.Get("fieldSelector") != "metadata.name=none" { // not the probe for a restore
 			s.relists <- time.Since(s.expired)
 		}
 		return answer(http.StatusOK, `{"apiVersion": "v1", "kind": "PodList", "metadata": {"resourceVersion": "1"}}`)
