@@ -8,6 +8,7 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
+	"golang.org/x/sys/unix"
 )
 
 // The agent and the gateway of a host attach programs to the same interfaces as the CNI, and must tell whose a program is. Asking
@@ -15,8 +16,8 @@ import (
 // an abstract Unix socket in the host's network namespace, such as "@sallyport/bpf/catching/42" for the program with the ID 42.
 // Another process checks for that label by connecting to the socket. No data is sent, and the socket closes with its process.
 //
-// An abstract socket has no permissions, so any process in the host's network namespace can bind such a name. A name that is
-// taken keeps the fast path from starting. A false label makes the fast path accept, and so bypass, other software's program.
+// An abstract socket has no permissions, and a false label would make the fast path bypass other software's program. So a label
+// counts only if root, or the daemons' user, has bound it.
 
 // Kind says what an attached program is. It is the start of its sockets' names.
 type Kind string
@@ -60,8 +61,10 @@ func KindOf(p link.AttachedProgram) Kind {
 	for _, n := range names {
 		if c, err := net.DialUnix("unixgram", nil, n.socket()); err == nil {
 			_ = c.Close()
-			seenNames.Store(n, nil)
-			return n.Kind
+			if isBoundByRoot(n.socket().Name) {
+				seenNames.Store(n, nil)
+				return n.Kind
+			}
 		}
 	}
 	return Unknown
@@ -71,16 +74,20 @@ func KindOf(p link.AttachedProgram) Kind {
 type Known map[Name]*net.UnixConn
 
 // Add binds the socket with the name, unless known has it already. KindOf then finds it from every process of the host.
+// If another user has taken the name, KindOf finds it only from this process.
 func (known Known) Add(n Name) error {
 	if known[n] != nil {
 		return nil
 	}
+	seenNames.Store(n, nil)
 	c, err := net.ListenUnixgram("unixgram", n.socket())
+	if errors.Is(err, unix.EADDRINUSE) {
+		return nil
+	}
 	if err != nil {
 		return fmt.Errorf("name a socket after a BPF program: %w", err)
 	}
 	known[n] = c
-	seenNames.Store(n, nil)
 	return nil
 }
 
