@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -203,7 +204,7 @@ func (ev *evaluator) evaluate(now time.Time) {
 	ev.mu.Lock()
 	defer ev.mu.Unlock()
 	ev.failures, ev.answered = failures, answered
-	ev.cuts = ev.cutLists.problems(cluster.KindGateway.Named(ev.env.Node), held, now)
+	ev.cuts = ev.cutLists.problems(cluster.KindGateway.Named(ev.env.Node), held)
 	totals := make(map[uint16]status.Connects, len(ev.totals))
 	for id, total := range ev.totals {
 		if l.routes[id] != nil { // drop the totals of deleted routes
@@ -286,6 +287,9 @@ func (ev *evaluator) adoptOthersFailures(now time.Time) {
 		}
 		ev.cutLists.update(netip.MustParseAddr(s.VIP), s.Holder, lacking[s.Holder], now)
 	}
+	maps.DeleteFunc(ev.cutLists, func(vip netip.Addr, _ cutList) bool {
+		return !slices.ContainsFunc(states, func(s election.Status) bool { return s.VIP == vip.String() })
+	})
 }
 
 // advertise tells the other gateways the failing partners. Those of the held VIPs come first. The others follow, so that they

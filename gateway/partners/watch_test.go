@@ -92,7 +92,7 @@ func TestAListStaysCutUntilANewHolderHasFoundTheRest(t *testing.T) {
 		return []election.Status{{VIP: theVIP.String(), Holder: s.holder, Role: election.Holder}}
 	}
 	holder.adoptOthersFailures(now) // evaluate would read conntrack
-	if own := holder.cutLists.problems(cluster.Object{}, holder.env.Held(), now); len(own) > 0 || !isCut(successor) || !isCut(standby) {
+	if own := holder.cutLists.problems(cluster.Object{}, holder.env.Held()); len(own) > 0 || !isCut(successor) || !isCut(standby) {
 		t.Fatalf("the holder has %v, and the standbys must say that their lists are cut", own)
 	}
 	s.holder = "gw-1"
@@ -124,5 +124,18 @@ func TestAStandbyKeepsTheVerdictAcrossAFailover(t *testing.T) {
 	successor.advertise(nil, nil)
 	if standby.evaluate(time.Now()); len(standby.failures) > 0 {
 		t.Errorf("after the holder has taken it back, the standby has %v", standby.failures)
+	}
+}
+
+func TestACutListEndsWithItsVIP(t *testing.T) {
+	s := newSite(200)
+	holder, standby := s.join(t), s.join(t)
+	s.failAll(holder)
+	for _, want := range []bool{true, false} {
+		standby.evaluate(time.Now())
+		if got := slices.ContainsFunc(standby.problems(), func(p cluster.Problem) bool { return p.Is(cluster.PartnerListCut) }); got != want {
+			t.Errorf("with %d VIPs, the standby says that its list is cut: %t", len(standby.env.States()), got)
+		}
+		standby.env.States = func() []election.Status { return nil }
 	}
 }
