@@ -69,14 +69,15 @@ func NewSource(client *Client, node string) *Source {
 		if node != "" {
 			route.Reported = objects.Reported(r) // the route's status, which an agent needs for its pods' events
 		}
-		if len(errs) == 0 {
-			return route, nil
-		}
-		if blocked, blocks := objects.Salvage(r.Name, r.Spec); blocks {
-			route = cluster.Route{Name: r.Name, NamespaceSelector: blocked.NamespaceSelector, PodSelector: &blocked.PodSelector, Destinations: blocked.Destinations}
-		}
 		return route, errs
 	})
+	s.routes.salvage = func(obj any) *cluster.InvalidRoute {
+		r := obj.(*v1alpha1.EgressRoute)
+		if invalid, blocks := objects.Salvage(r.Name, r.Spec); blocks {
+			return &invalid
+		}
+		return nil
+	}
 	s.pods = newTable("Pod", s.changed, func(obj any) (cluster.Pod, field.ErrorList) {
 		p, errs := objects.Pod(obj.(*corev1.Pod))
 		interned.Pod(&p)
@@ -210,19 +211,9 @@ func (s *Source) needsServices(routes []cluster.Route, nodes []cluster.Node, pod
 	return own >= 0 && cluster.MayHairpin(routes, nodes[own], pods)
 }
 
-// invalidRoutes returns the routes that have never been valid, as far as they block their pods.
-func (s *Source) invalidRoutes() (invalid []cluster.InvalidRoute) {
-	for _, r := range s.routes.rejected() {
-		if r.PodSelector != nil {
-			invalid = append(invalid, cluster.InvalidRoute{Name: r.Name, NamespaceSelector: r.NamespaceSelector, PodSelector: *r.PodSelector, Destinations: r.Destinations})
-		}
-	}
-	return invalid
-}
-
 // view combines all tables into a Snapshot. It returns false while they are incomplete or implausible.
 func (s *Source) view() (cluster.Snapshot, bool) {
-	invalid := s.invalidRoutes() // first, so that a route that is corrected meanwhile is not missing from both lists
+	invalid := s.routes.invalidRoutes() // first, so that a route that is corrected meanwhile is not missing from both lists
 	routes, problems, routesRead := s.routes.values()
 	pods, podProblems, podsRead := s.pods.values()
 	namespaces, namespaceProblems, namespacesRead := s.namespaces.values()

@@ -22,6 +22,8 @@ type table[T any] struct {
 	changed func() // called after the objects have changed
 	// relevant reports whether an update or deletion of the value calls changed; nil: all do.
 	relevant func(T) bool
+	// salvage returns what an invalid route blocks, or nil. Only the table of routes has it.
+	salvage func(obj any) *cluster.InvalidRoute
 
 	mu sync.Mutex
 	// rows is a slice because every snapshot of the cluster state iterates over all of them.
@@ -41,6 +43,7 @@ type row[T any] struct {
 	value  T
 	valid  bool // value comes from a valid version, the current or an earlier one
 	errors field.ErrorList
+	blocks *cluster.InvalidRoute // of an invalid version, see salvage
 }
 
 func newTable[T any](kind string, changed func(), convert func(obj any) (T, field.ErrorList)) *table[T] {
@@ -59,7 +62,11 @@ func (t *table[T]) Transformer() cache.TransformFunc {
 			return nil, err
 		}
 		value, errs := t.convert(obj)
-		return row[T]{key: key, value: value, valid: len(errs) == 0, errors: errs}, nil
+		r := row[T]{key: key, value: value, valid: len(errs) == 0, errors: errs}
+		if !r.valid && t.salvage != nil {
+			r.blocks = t.salvage(obj)
+		}
+		return r, nil
 	}
 }
 
@@ -184,16 +191,16 @@ func (t *table[T]) value(key cache.ObjectName) (value T) {
 	return value
 }
 
-// rejected returns what convert has made of the objects that have had no valid version.
-func (t *table[T]) rejected() (values []T) {
+// invalidRoutes returns the routes that have never been valid, as far as they block their pods.
+func (t *table[T]) invalidRoutes() (invalid []cluster.InvalidRoute) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range t.rows {
-		if !t.rows[i].valid {
-			values = append(values, t.rows[i].value)
+		if r := &t.rows[i]; !r.valid && r.blocks != nil {
+			invalid = append(invalid, *r.blocks)
 		}
 	}
-	return values
+	return invalid
 }
 
 // Resync implements cache.ReflectorStore.
