@@ -20,7 +20,7 @@ import (
 
 // notSaved are the fields of a Snapshot that a restored view lacks, each with the reason.
 var notSaved = map[string]string{
-	"Snapshot.APIServers":      "only a Problem depends on it",
+	"Snapshot.APIServers":      "the agent reads them at its start, and the CNI plugin's settings keep them",
 	"Snapshot.OneNode":         "the agent sets it",
 	"Snapshot.Names":           "package names saves them",
 	"Snapshot.PodPool":         "from the flags",

@@ -6,8 +6,8 @@ import (
 	"unicode"
 )
 
-// A comment, a heading or a pointer to a secret must never become a key, because anybody can guess it. There is no end to their
-// forms, so this file lists the forms of a secret instead.
+// This file decides which lines of the gossip key file are keys. A comment, a heading or a pointer to a secret must never become
+// one, because anybody can guess it. There is no end to their forms, so the patterns describe a secret instead.
 
 var (
 	// encoded matches padded base64, as the manual and the chart make it, hexadecimal digits, and a UUID. Text after it is part
@@ -27,7 +27,14 @@ var (
 	abbreviations = regexp.MustCompile(`^\W*(([a-z0-9]+[-_.:/@,=+]){2,}[a-z0-9]+|([A-Z0-9]+[-_.:/@,=+]){2,}[A-Z0-9]+)\W*$`)
 	// reference matches the beginning of a path, a URL or a variable, of a batch file's comment, and of what SOPS or git-crypt
 	// has encrypted. The rest may look random.
-	reference = regexp.MustCompile(`^([./]*[a-z]{4,}(:|/.*[-.#])|[a-z+]+://|\$\{\w+\}$|(?i:REM) |ENC\[|\x00GITCRYPT)`)
+	reference = regexp.MustCompile(`^(` + strings.Join([]string{
+		`[./]*[a-z]{4,}(:|/.*[-.#])`, // vault:team/key, ./secrets/gossip.key
+		`[a-z+]+://`,
+		`\$\{\w+\}$`,
+		`(?i:REM) `,
+		`ENC\[`,
+		`\x00GITCRYPT`,
+	}, "|") + `)`)
 	// disabledKey matches a key that was commented out.
 	disabledKey = regexp.MustCompile(`^(#+|;+|//)([A-Za-z0-9+/]{43}=|[0-9a-f]{32,})$`)
 )
@@ -41,16 +48,22 @@ const (
 	secret
 )
 
-// formOf judges a line that no comment declares a secret. alone means that the file has no other line, except for comments.
-// first means that none stands above it.
+// formOf judges a line by its text and its place. alone means that the file's other lines are all comments. first means that the
+// lines above it are.
 func formOf(line string, alone, first bool) form {
 	isNoHeading := func() bool { return !first && unicode.IsLower([]rune(line)[0]) }
 	switch {
 	case encoded.MatchString(line):
 		return secret
-	case reference.MatchString(line), disabledKey.MatchString(line) && !alone:
+	case reference.MatchString(line):
 		return public
-	case disabledKey.MatchString(line), password.MatchString(line) && looksRandom(line), alone && isBinary(line):
+	case disabledKey.MatchString(line) && alone: // the only key, which happens to begin like a comment
+		return secret
+	case disabledKey.MatchString(line):
+		return public
+	case password.MatchString(line) && looksRandom(line):
+		return secret
+	case alone && isBinary(line):
 		return secret
 	// A heading stands above a key, and a sentence begins with a capital.
 	case passphrase.MatchString(line) && (alone || isNoHeading()):

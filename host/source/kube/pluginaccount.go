@@ -29,7 +29,8 @@ const (
 	renewTokenEvery = 20 * time.Minute
 )
 
-// PluginAccount keeps a token of the CNI plugin's service account, which is bound to one Node.
+// PluginAccount keeps a token of the CNI plugin's service account, which is bound to one Node. It also notices when
+// Sallyport is removed without its uninstall Job.
 type PluginAccount struct {
 	client    *Client
 	account   types.NamespacedName
@@ -116,8 +117,8 @@ func (p *PluginAccount) renew(ctx context.Context) error {
 	return nil
 }
 
-// awaitDeletion records that Sallyport is being removed without its uninstall Job, when the object is deleted. That revokes the
-// token too. A request at the agent's end would come too late, but an open watch outlives its permissions.
+// awaitDeletion sets APIAccess.Uninstalled when the object is deleted. It watches from the start, because the agent has lost its
+// permissions by the time that it is stopped, and only an open watch outlives them.
 func (p *PluginAccount) awaitDeletion(ctx context.Context, resource schema.GroupVersionResource, namespace, name string) {
 	client, err := metadata.NewForConfigAndClient(p.client.Config(), p.client.http)
 	for again := err == nil; again; again = reconcile.Pause(ctx, time.Second) {
