@@ -17,6 +17,8 @@ type side interface {
 	// whole returns when all gateways are there, one of them holds, and each could take over.
 	whole() error
 	holder() (int, error)
+	// processes returns the IDs of those that keep the VIP on a node.
+	processes(j int) ([]int, error)
 	stop(j int) error
 	pause(j int) error
 	resume(j int) error
@@ -32,6 +34,15 @@ func (v *vrrp) resume(j int) error { return v.signal(j, unix.SIGCONT) }
 func (v *vrrp) kill(j int) error   { return v.end("keepalived", j) }
 func (v *vrrp) lose(j int) error {
 	return errors.Join(v.end("keepalived", j), v.end("conntrackd", j))
+}
+
+func (v *vrrp) processes(j int) (pids []int, _ error) {
+	for d, cmd := range v.daemons {
+		if d == (daemon{"keepalived", j}) || d == (daemon{"conntrackd", j}) {
+			pids = append(pids, withChildren(cmd.Process.Pid)...)
+		}
+	}
+	return pids, nil
 }
 
 // ours is sallyport.
@@ -78,6 +89,14 @@ func (o *ours) gateway(j int, act func(*lab.Program) error) error {
 		return err
 	}
 	return act(p)
+}
+
+func (o *ours) processes(j int) ([]int, error) {
+	p, err := o.w.Program(lab.Gateway, j)
+	if err != nil {
+		return nil, err
+	}
+	return []int{p.Pid}, nil
 }
 
 func (o *ours) stop(j int) error   { return o.gateway(j, (*lab.Program).Stop) }

@@ -201,15 +201,33 @@ func (r *pauseRun) withoutSpare(ctx context.Context) error {
 	return err
 }
 
-func (r *pauseRun) overload(ctx context.Context) error {
+// overload gives each gateway the chart's CPU request, and the rest of a node to one pod with busy loops.
+func (r *pauseRun) overload(ctx context.Context) (err error) {
 	_, sallyport := r.side.(*ours)
+	request, err := gatewaysRequest()
+	if err != nil {
+		return err
+	}
+	pods, err := newCPURequests(r.w.Options.Prefix)
+	defer func() { err = errors.Join(err, pods.remove()) }()
+	if err != nil {
+		return err
+	}
+	for _, j := range r.w.Options.GatewayNodes {
+		pids, err := r.side.processes(j)
+		if err := errors.Join(err, pods.add(lab.NodeName(j), request, pids)); err != nil {
+			return err
+		}
+	}
 	saw, err := witness.Start()
 	if err != nil {
 		return err
 	}
 	answered := func() (answerWaits, error) { return answerWaits{}, nil } // keepalived is not asked
 	lost, err := r.lostIn(fmt.Sprintf("%d busy loops for %v", overloadLoops, overloadLasts), func() error {
-		stop, err := spin(overloadLoops, overloadLasts)
+		stop, err := spin(overloadLoops, overloadLasts, func(pids []int) error {
+			return pods.add("busy", machinesMilliCPU()-request, pids)
+		})
 		if err != nil {
 			return err
 		}
@@ -223,10 +241,11 @@ func (r *pauseRun) overload(ctx context.Context) error {
 	err = errors.Join(err, misjudged)
 	r.record("longest wait for `/status` beside them", waitText(waits.status))
 	r.record("longest wait for `/healthz` beside them", waitText(waits.healthz))
-	if err == nil && r.peer.name == "realtime" {
+	if err == nil && sallyport {
 		stalled := lostInStalls(r.sent, saw.Standstills())
 		percent := 100 * float64(lost-stalled) / float64(len(r.sent.Exchanges))
-		verdict(fmt.Sprintf("realtime, percentage of datagrams lost beside busy loops, without %d in stalls of the machine", stalled), percent, 0.1, percent < 0.1, "%.2f")
+		what := fmt.Sprintf("%s, percentage of datagrams lost beside busy loops, without %d in stalls of the machine", r.peer.name, stalled)
+		verdict(what, percent, 0.1, percent < 0.1, "%.2f")
 	}
 	return errors.Join(err, saw.Stop())
 }

@@ -12,9 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// spin keeps the processors busy for a time, or until it is told to stop. Each loop
-// has a session of its own, so that the scheduler does not count it to us.
-func spin(n int, d time.Duration) (stop func(), err error) {
+// spin keeps the processors busy for a time, or until it is told to stop. It calls place with the loops' processes before they begin.
+func spin(n int, d time.Duration, place func(pids []int) error) (stop func(), err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, fmt.Errorf("find the program itself: %w", err)
@@ -35,6 +34,7 @@ func spin(n int, d time.Duration) (stop func(), err error) {
 	}
 	defer gate.Close()
 	defer open.Close()
+	var pids []int
 	for range n {
 		c := exec.Command(self, "spin", (d + time.Minute).String())
 		c.Stdin = gate
@@ -45,7 +45,11 @@ func spin(n int, d time.Duration) (stop func(), err error) {
 			stop()
 			return nil, fmt.Errorf("start a busy loop: %w", err)
 		}
-		running = append(running, c)
+		running, pids = append(running, c), append(pids, c.Process.Pid)
+	}
+	if err := place(pids); err != nil {
+		stop()
+		return nil, err
 	}
 	return stop, nil
 }
