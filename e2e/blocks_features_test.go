@@ -111,6 +111,19 @@ func TestBlockRouteChangesItsAddress(t *testing.T) {
 	w.holderOf(theVIP, 2, 3)
 	w.holderOf(theVIP6, 2, 3)
 	w.survive(streams)
+
+	// The first tenant gets the block's first address. Only the connections from that address end, in both families.
+	w.addTenants(1)
+	hasPassed := func(s *lab.Stream) bool {
+		return s.Source().Addr() == lab.Block.Addr() || s.Source().Addr() == lab.Twin(lab.Block.Addr())
+	}
+	for _, s := range streams {
+		if hasPassed(s) {
+			w.must(s.KeepAlive(time.Second))
+			await.True(t, "the former tenant's connection ends", func() bool { return s.Broken() != nil })
+		}
+	}
+	w.survive(slices.DeleteFunc(streams, hasPassed))
 	w.noLeak()
 }
 

@@ -224,7 +224,7 @@ func New(ctx context.Context, cfg Config, source view.Source, log *slog.Logger) 
 		return nil, err
 	}
 	r.addParts(a)
-	a.sweeper.Resume(saved.Pods, r.view.Live)
+	a.sweeper.Resume(saved.WithBlocks(cfg.blocks()), r.view.Live)
 	if r.lockedBytes, err = priority.LockProgram(); err != nil {
 		r.notLockedReason = err.Error()
 		log.Info("the program is not locked in memory: a host that is short of memory may pause the gateway",

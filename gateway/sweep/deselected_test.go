@@ -57,7 +57,7 @@ func gracesEnd(t *testing.T) {
 		for step := range strings.FieldsSeq(steps) {
 			switch step {
 			case "saved":
-				s.Resume(nil, func() bool { return false })
+				s.Resume(cluster.Snapshot{}, func() bool { return false })
 				continue
 			case "opens":
 				_, plan := view("a")

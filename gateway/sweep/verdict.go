@@ -37,7 +37,7 @@ type Change struct {
 	// sweep, each with that pod. Former is nil only in a process's first sweep, which checks the entries of an earlier process.
 	Owners, Former cluster.Owners
 	ChangedIDs     cluster.Renumbering             // the route IDs that have changed, or whose route is deleted
-	Readdressed    map[uint16]cluster.PlannedRoute // the routes whose egress IPs have changed, by ID
+	Readdressed    map[uint16]cluster.PlannedRoute // the routes whose addresses in blocks are new, by ID
 	Permissions    cluster.Permissions             // which namespaces each route excludes
 	MayRevoke      bool                            // a namespace may have lost the permission to use a route
 	// Abandoned is the ct mark of entries that the sweep must delete. The gateway's rules put it on the old entry of a UDP flow
@@ -49,6 +49,8 @@ type Change struct {
 	Deselected cluster.Deselections // the pods that a route has stopped selecting
 	Search     bool                 // the sweep looks for the connections of such pods that Deselected lacks
 	Now        time.Time
+
+	blockUsers blockUsers
 }
 
 // podGone reports whether the pod that had the address at the last sweep, or under the earlier process, has lost it.
@@ -97,6 +99,8 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 			return orphan, route
 		case c.podGone(e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route):
 			return end, route
+		case outbound && c.passedToAnotherTenant(e.VIP(), e.Pod()):
+			return restart, route
 		case route != snat.RouteOf(e.Mark):
 			return renumber, route
 		case c.Search && outbound && isDeselected():
