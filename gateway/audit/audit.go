@@ -126,6 +126,15 @@ func (d *Directory) AuditsRoute(route uint16) bool {
 	return ok
 }
 
+// AuditsNow reports whether the route has this ID and is audited in the Directory's own view.
+func (d *Directory) AuditsNow(id uint16, name string) bool {
+	if d == nil {
+		return false
+	}
+	r := d.routes[id]
+	return r.name == name && r.audit && !r.gone
+}
+
 // pod returns the selected pod that has the address. For a callback, it also finds a pod that no route selects. Only the
 // Tracker's goroutine may call it, because it builds byAddr.
 func (d *Directory) pod(addr netip.Addr, callback bool) (_ Pod, known bool) {

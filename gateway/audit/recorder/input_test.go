@@ -54,3 +54,14 @@ func TestAStreamThatBreaksWhileEventsAreReadStaysUnsettled(t *testing.T) {
 		t.Errorf("queued are %+v, want out of step and then in step", got)
 	}
 }
+
+func TestOpenConnectionsAreLookedUpWheneverAuditIsTurnedOn(t *testing.T) {
+	a := New(Config{}, 51, func() *conntrack.Listener { return nil }, slog.New(slog.DiscardHandler))
+	for i, step := range []struct{ audit, dump bool }{{true, true}, {true, false}, {false, false}, {true, true}} {
+		route := cluster.PlannedRoute{Name: "payments", ID: 7, RouteOptions: cluster.RouteOptions{Audit: step.audit}}
+		a.Learn(cluster.Plan{Routes: []cluster.PlannedRoute{route}})
+		if dump := a.queue.takeGaps().newRoutes; dump != step.dump {
+			t.Errorf("step %d, with audit %t: a dump is due: %t, want %t", i, step.audit, dump, step.dump)
+		}
+	}
+}
