@@ -230,7 +230,21 @@ func TestAnAuditedRouteIsRecordedByDefault(t *testing.T) {
 	has(holder, func(r audit.Record) bool { return r.Holder == lab.NodeName(holder) })
 	w.seenEventually(selected(rest[0]), partner, theVIP)
 	has(holder, finished)
-	_, err := w.PowerCut(holder)
+
+	// A search does not deny a connection of a time without audit, and finds it once audit is on again.
+	search := func(at time.Time, port uint16) string {
+		return fmt.Sprintf("audit --at %s --port %d %s", at.UTC().Format(time.RFC3339Nano), port, w.auditLog(holder))
+	}
+	w.must(w.Manifests.WriteRoute("payments", payments))
+	w.prints(search(time.Now(), 1), "audit was off for route payments")
+	s, err := w.StartListening(selected(rest[0]), partner)
+	w.must(err)
+	w.prints(search(time.Now(), s.Source().Port()), "The logs cannot tell", "audit was off for route payments")
+	w.must(w.Manifests.WriteRoute("payments", audited))
+	isOpen := func(r audit.Record) bool { return r.Event == audit.StartEvent }
+	w.expect(time.Now(), s.Source().Port(), "tcp", selected(rest[0]), isOpen, holder)
+
+	_, err = w.PowerCut(holder)
 	w.must(err)
 	has(w.awaitHolder(rest...), func(r audit.Record) bool { return r.Cause == audit.HolderFailed })
 }

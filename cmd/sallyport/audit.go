@@ -91,6 +91,10 @@ last minute. The answer ends with the gaps.`,
 			}
 			a := s.coverage()
 			a.readFailed = err != nil
+			// A list without --route is one of the audited routes' connections. Other routes matter only if it is empty.
+			if query.Route != "" || out.count == 0 {
+				a.addUnaudited()
+			}
 			// incompleteError gives exit status 2. errAlreadyPrinted adds no message, and on its own gives status 1.
 			switch err = errors.Join(err, out.end(a)); {
 			case err != nil || a.incomplete(out.count):

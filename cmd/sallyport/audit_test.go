@@ -221,3 +221,43 @@ func TestWhereTheAuditLogGoes(t *testing.T) {
 		}
 	}
 }
+
+// The route shop is not audited from 4 to 6 o'clock, and crm from 8 on. Each has an address of the VIP's block.
+func TestAuditDoesNotDenyTheConnectionsOfAnUnauditedRoute(t *testing.T) {
+	const holder = `{"time":"2025-11-21T%02d:00:00.000Z","event":"holder","gateway":"a","vip":"192.0.2.10","holder":"a",` +
+		`"block":"198.19.0.0/28"%s}` + "\n"
+	vip := netip.MustParseAddr("198.19.0.3")
+	found := audit.Record{
+		Time: auditHour(5), Start: auditHour(5), Event: audit.EndEvent, Gateway: "a", Route: "erp",
+		Source: vip, VIP: vip, Port: 9, Destination: vip,
+	}
+	log := filepath.Join(t.TempDir(), "c.jsonl")
+	text := fmt.Sprintf(holder, 0, "") + fmt.Sprintf(holder, 4, `,"unaudited":["shop=198.19.0.1"]`) + string(found.Append(nil)) +
+		fmt.Sprintf(holder, 6, "") + fmt.Sprintf(holder, 8, `,"unaudited":["crm=198.19.0.2"]`) +
+		fmt.Sprintf(holder, 10, `,"tooManyUnaudited":true`) + fmt.Sprintf(holder, 12, "")
+	if err := os.WriteFile(log, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	journal.New(journal.Config{Path: log, KeepBytes: journal.MinKeep}).End(time.Now().Add(time.Hour))
+	for _, c := range []struct {
+		args, says string
+		status     int
+	}{
+		{"03:00:00Z", "No such connection", 1},
+		{"03:59:30Z", "audit was off for route shop", 2}, // too young for a start record
+		{"05:00:00Z --port 8", "audit was off for route shop", 2},
+		{"05:00:00Z --route shop", "audit was off for route shop", 2},
+		{"05:00:00Z --vip 198.19.0.1", "audit was off for route shop", 2},
+		{"05:00:00Z --route crm", "No such connection", 1},
+		{"05:00:00Z --vip 198.19.0.2", "No such connection", 1},
+		{"05:00:00Z --port 9", "route erp", 0},
+		{"07:00:00Z", "No such connection", 1},
+		{"09:00:00Z", "audit was off for route crm", 2},
+		{"11:00:00Z --route shop", "audit was off for too many routes to list", 2},
+	} {
+		out, _, status := runAudit(append(strings.Fields("--at 2025-11-21T"+c.args), log)...)
+		if status != c.status || !strings.Contains(out, c.says) {
+			t.Errorf("%s gives status %d, want %d and %q:\n%s", c.args, status, c.status, c.says, out)
+		}
+	}
+}

@@ -43,7 +43,14 @@ type auditCoverage struct {
 	// Recent is the part of the range that lies in the last minute. A connection that began then has no record while it is open.
 	Recent *audit.Gap `json:"recent,omitempty"`
 
-	readFailed bool // a log could not be read
+	readFailed bool        // a log could not be read
+	unaudited  []audit.Gap // the times in the range in which a route that may match was not audited
+}
+
+// addUnaudited makes gaps of the times in which a route was not audited.
+func (a *auditCoverage) addUnaudited() {
+	a.Gaps = append(a.Gaps, a.unaudited...)
+	slices.SortStableFunc(a.Gaps, func(x, y audit.Gap) int { return x.From.Compare(y.From) })
 }
 
 // incomplete reports whether connections may be missing from the result. found is the number of matching connections. A gap
@@ -63,7 +70,7 @@ func (s *auditSearch) coverage() auditCoverage {
 	a := auditCoverage{
 		Holders: append([]audit.Record{}, h.HoldersAt(q.VIP, q.To)...),
 		Lost:    []audit.Record{}, Looked: append([]journal.FileStats{}, s.reading.FileStats...),
-		Gaps: h.Gaps(q.VIP, q.From, q.To), LaterGaps: []audit.Gap{},
+		Gaps: h.Gaps(q.VIP, q.From, q.To), LaterGaps: []audit.Gap{}, unaudited: h.UnauditedGaps(q),
 	}
 	if s.now.After(q.To) {
 		a.LaterGaps = h.Gaps(q.VIP, q.To, s.now)

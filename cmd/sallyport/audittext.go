@@ -176,6 +176,8 @@ func printGaps(w io.Writer, a auditCoverage) {
 		for _, g := range gaps {
 			why := "no log that was read names a holder"
 			switch {
+			case g.Unaudited != "":
+				why = fmt.Sprintf("audit was off for %s at %s", g.Unaudited, g.VIP)
 			case g.Cause != "":
 				why = fmt.Sprintf("%s held %s, and lost records: %s", g.Gateway, g.VIP, g.Cause)
 			case g.Gateway != "":

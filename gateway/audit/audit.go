@@ -78,6 +78,8 @@ type Directory struct {
 	routes   map[uint16]route     // by ID: the routes that are audited, or once were
 	// byName has the same routes. A route's ID can change, and can pass to another route.
 	byName map[routeName]route
+
+	unaudited map[netip.Addr][]RouteIP // by VIP: the routes without audit
 }
 
 type routeName = unique.Handle[string]
@@ -92,7 +94,9 @@ type route struct {
 // kept and marked as gone, because their connections outlive them.
 func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
 	d := &Directory{selected: plan.Pods, routes: map[uint16]route{}, byName: map[routeName]route{}}
+	var unauditedBefore map[netip.Addr][]RouteIP
 	if before != nil {
+		unauditedBefore = before.unaudited
 		for id, r := range before.routes {
 			r.gone = true
 			d.routes[id] = r
@@ -111,6 +115,7 @@ func NewDirectory(plan cluster.Plan, before *Directory) *Directory {
 			d.byName[name] = d.routes[r.ID]
 		}
 	}
+	d.unaudited = unauditedOf(plan, unauditedBefore)
 	return d
 }
 

@@ -109,9 +109,11 @@ type Gap struct {
 	To      time.Time  `json:"to"`
 	VIP     netip.Addr `json:"vip,omitzero"`      // zero if no log names a holder
 	Gateway string     `json:"gateway,omitempty"` // the VIP's holder
-	// Cause is that of a LostEvent. It is empty if the gap has another reason: the holder's log was not read, or does not cover
-	// the time.
+	// Cause is that of a LostEvent. It is empty if the gap has another reason: Unaudited, or the holder's log was not read or
+	// does not cover the time.
 	Cause string `json:"cause,omitempty"`
+	// Unaudited names the routes that were not audited, in words. Only UnauditedGaps sets it.
+	Unaudited string `json:"unaudited,omitempty"`
 }
 
 const (
@@ -196,11 +198,13 @@ func (h *History) Gaps(source netip.Addr, from, to time.Time) []Gap {
 				// then this term's holder is the one that failed, and may not have written its last records. If t.to == to, the
 				// term has not ended.
 				if r.Time.Sub(t.to).Abs() <= holderRecordSkew && t.to != to {
-					add(Gap{laterOf(t.from, t.to.Add(-maxWriteDelay)), t.to, t.vip, t.holder, r.Cause})
+					gapStart := laterOf(t.from, t.to.Add(-maxWriteDelay))
+					add(Gap{From: gapStart, To: t.to, VIP: t.vip, Gateway: t.holder, Cause: r.Cause})
 				}
 			case r.Gateway == t.holder: // the holder has lost events since its previous line
 				gapStart := laterOf(t.from, l.Previous.Add(-maxWriteDelay))
-				add(Gap{gapStart, earlierOf(t.to, r.Time), t.vip, t.holder, cmp.Or(r.Cause, "unknown")})
+				gapEnd := earlierOf(t.to, r.Time)
+				add(Gap{From: gapStart, To: gapEnd, VIP: t.vip, Gateway: t.holder, Cause: cmp.Or(r.Cause, "unknown")})
 			}
 		}
 	}
@@ -258,7 +262,7 @@ func mergeGaps(gaps []Gap) []Gap {
 	})
 	out, last := []Gap{}, map[Gap]int{}
 	for _, g := range gaps {
-		kind := Gap{VIP: g.VIP, Gateway: g.Gateway, Cause: g.Cause}
+		kind := Gap{VIP: g.VIP, Gateway: g.Gateway, Cause: g.Cause, Unaudited: g.Unaudited}
 		if i, seen := last[kind]; seen && !g.From.After(out[i].To) {
 			out[i].To = laterOf(out[i].To, g.To)
 			continue

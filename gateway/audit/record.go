@@ -71,6 +71,10 @@ type Record struct {
 
 	Holder string       // of a HolderEvent; "": the writer has stopped as the holder, and knows no next one
 	Block  netip.Prefix // of a HolderEvent: the VIP's CIDR of further egress IPs, if it has one
+	// In a HolderEvent that the holder itself wrote, Unaudited lists the VIP's routes without audit. TooManyUnaudited says that
+	// the list is left out, because the line has no room for it.
+	Unaudited        []RouteIP
+	TooManyUnaudited bool
 	// In a LostEvent, Lost is how many lines are missing and Cause says why. Lost is nil if the number is unknown, as after a crash
 	// or a failover. The number may then also be zero.
 	Lost  *uint64
@@ -113,6 +117,13 @@ func (r *Record) appendWithoutLine(b []byte) []byte {
 		b = appendText(b, "holder", r.Holder)
 		if r.Block.IsValid() {
 			b = appendText(b, "block", r.Block.String())
+		}
+		if len(r.Unaudited) > 0 {
+			list, _ := json.Marshal(r.Unaudited) // RouteIP.MarshalText cannot fail
+			b = append(append(b, `,"unaudited":`...), list...)
+		}
+		if r.TooManyUnaudited {
+			b = append(b, `,"tooManyUnaudited":true`...)
 		}
 		return append(b, "}\n"...)
 	case LostEvent:
@@ -253,7 +264,9 @@ type line struct {
 	Line            uint64     `json:"line"`
 	Run             time.Time  `json:"run"`
 
-	Block netip.Prefix `json:"block"`
+	Block            netip.Prefix `json:"block"`
+	Unaudited        []RouteIP    `json:"unaudited"`
+	TooManyUnaudited bool         `json:"tooManyUnaudited"`
 }
 
 // Parse decodes a line into r, with the same result as the function Parse. It is faster for the connection records that Append
@@ -286,6 +299,7 @@ func Parse(text []byte) (Record, error) {
 		Destination: l.Destination, DestinationPort: l.DestinationPort,
 		Protocol: l.Protocol, Callback: l.Callback, Answered: l.Answered, TakenOver: l.TakenOver,
 		Reason: l.Reason, Holder: l.Holder, Lost: l.Lost, Cause: l.Cause,
+		Unaudited: l.Unaudited, TooManyUnaudited: l.TooManyUnaudited,
 	}
 	if l.Start != nil {
 		r.Start = l.Start.UTC()
