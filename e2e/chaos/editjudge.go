@@ -2,7 +2,6 @@ package chaos
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -13,7 +12,6 @@ import (
 
 	"github.com/sallyport/sallyport/cluster"
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host/status"
 )
 
 // wantedVIP returns the VIP of a line's new connections, or the zero Addr if they have the node's IP.
@@ -182,9 +180,8 @@ func (r *editsRun) compareWithNewSite(ctx context.Context) error {
 func (r *editsRun) statuses(ctx context.Context) (map[string]bool, error) {
 	facts := map[string]bool{}
 	for _, p := range r.world.running() {
-		var s status.Status
-		_, body, err := r.world.Get(ctx, p.Role, p.Node, "/status")
-		if err := errors.Join(err, json.Unmarshal(body, &s)); err != nil {
+		s, err := r.world.TypedStatus(ctx, p.Role, p.Node)
+		if err != nil {
 			return nil, err
 		}
 		add := func(fact ...any) { facts[fmt.Sprintf("%v at the %s of n%d", fact, p.Role, p.Node)] = true }

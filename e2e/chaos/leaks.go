@@ -210,12 +210,7 @@ func (r *leaksRun) schedule(ctx context.Context, j int, lag time.Duration) error
 func (r *leaksRun) settleAfter(ctx context.Context, err error) error {
 	w := r.world
 	if err == nil {
-		err = w.await(ctx, wholeWithin, func() (err error) {
-			for _, p := range w.running() {
-				err = errors.Join(err, w.Ready(ctx, p.Role, p.Node))
-			}
-			return err
-		})
+		err = w.await(ctx, wholeWithin, r.allReady(ctx))
 	}
 	if err == nil {
 		since := time.Now()

@@ -55,7 +55,7 @@ func (r *siteRun) ready(ctx context.Context, role lab.Role, j int) func() error 
 	return func() error { return r.world.Ready(ctx, role, j) }
 }
 
-func (r *siteRun) allReady(ctx context.Context) func() error {
+func (r *run) allReady(ctx context.Context) func() error {
 	return func() (err error) {
 		for _, p := range r.world.running() {
 			err = errors.Join(err, r.world.Ready(ctx, p.Role, p.Node))

@@ -2,7 +2,6 @@ package chaos
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -11,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/sallyport/sallyport/e2e/lab"
-	"github.com/sallyport/sallyport/host/status"
 )
 
 // The second oracle: status, doctor and trace tell the truth.
@@ -72,15 +70,11 @@ func (w *world) running() (programs []*lab.Program) {
 // problems returns the problems in the status of all running programs.
 func (w *world) problems(ctx context.Context) (problems []string, _ error) {
 	for _, p := range w.running() {
-		var status status.Status
-		_, body, err := w.Get(ctx, p.Role, p.Node, "/status")
-		if err == nil {
-			err = json.Unmarshal(body, &status)
-		}
+		s, err := w.TypedStatus(ctx, p.Role, p.Node)
 		if err != nil {
 			return nil, err
 		}
-		for _, problem := range status.Problems {
+		for _, problem := range s.Problems {
 			problems = append(problems, fmt.Sprintf("%s on n%d: %s: %s", p.Role, p.Node, problem.Reason, problem))
 		}
 	}

@@ -2,7 +2,6 @@ package chaos
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -210,10 +209,9 @@ func (w *world) inStep(ctx context.Context) func() error {
 func (w *world) holder(ctx context.Context, vip netip.Addr) (int, status.VIP, error) {
 	for _, j := range w.Options.GatewayNodes {
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-		_, body, err := w.Get(ctx, lab.Gateway, j, "/status")
+		s, err := w.TypedStatus(ctx, lab.Gateway, j)
 		cancel()
-		var s status.Status
-		if err != nil || json.Unmarshal(body, &s) != nil {
+		if err != nil {
 			continue
 		}
 		for _, v := range s.VIPs {

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/vishvananda/netlink"
+
+	"github.com/sallyport/sallyport/host/status"
 )
 
 // Get fetches a path ("/status", "/metrics") of a program on node j.
@@ -59,21 +61,31 @@ func (l *Lab) Ask(from string, req *http.Request) (code int, body []byte, err er
 }
 
 // Status is what a program on node j says of itself, as JSON gives it.
-func (l *Lab) Status(role Role, j int) (map[string]any, error) {
+func (l *Lab) Status(role Role, j int) (s map[string]any, _ error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
+	err := l.readStatus(ctx, role, j, &s)
+	return s, err
+}
+
+// TypedStatus is like Status, but decodes into the product's type, and waits until the context ends.
+func (l *Lab) TypedStatus(ctx context.Context, role Role, j int) (s status.Status, _ error) {
+	err := l.readStatus(ctx, role, j, &s)
+	return s, err
+}
+
+func (l *Lab) readStatus(ctx context.Context, role Role, j int, into any) error {
 	code, body, err := l.Get(ctx, role, j, "/status")
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if code != http.StatusOK {
-		return nil, fmt.Errorf("status of %s: %d %s", programKey{role, j}, code, bytes.TrimSpace(body))
+		return fmt.Errorf("status of %s: %d %s", programKey{role, j}, code, bytes.TrimSpace(body))
 	}
-	var status map[string]any
-	if err := json.Unmarshal(body, &status); err != nil {
-		return nil, fmt.Errorf("status of %s: %w", programKey{role, j}, err)
+	if err := json.Unmarshal(body, into); err != nil {
+		return fmt.Errorf("status of %s: %w", programKey{role, j}, err)
 	}
-	return status, nil
+	return nil
 }
 
 // Ready asks a program on node j whether it does its work.
