@@ -1,8 +1,8 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -348,16 +348,7 @@ func TestAVIPOutsideEverySubnetIsHeldByOthers(t *testing.T) {
 	w.awaitReady()
 	w.says(lab.Gateway, 1, "VIP "+far, "--vip", "is not in the subnet of any interface of this host", "eth0 192.0.2.1/24",
 		"correct the address, or name the interface", "this gateway is not eligible to hold it")
-	w.await(func() error {
-		for _, j := range []int{2, 3} {
-			for _, v := range w.status(lab.Gateway, j).VIPs {
-				if v.Addr.String() == far && v.Held {
-					return nil
-				}
-			}
-		}
-		return errors.New("nobody holds " + far)
-	})
+	w.holderOf(netip.MustParseAddr(far), 2, 3)
 	w.await(func() error { // from both, until what it may have promised before it started has ended
 		for _, v := range w.status(lab.Gateway, 1).VIPs {
 			if (v.WhyIneligible != "") != (v.Addr.String() == far) {

@@ -83,20 +83,12 @@ func (r *healthyRun) upgrade(ctx context.Context) error {
 	return r.restartAgents(ctx)
 }
 
-func (r *healthyRun) holder(ctx context.Context, vip netip.Addr) (j int, err error) {
-	err = r.world.await(ctx, backWithin, func() (err error) {
-		j, _, err = r.world.holder(ctx, vip)
-		return err
-	})
-	return j, err
-}
-
 // handOver moves each VIP of these nodes. No gateway has a reason to refuse.
 func (r *healthyRun) handOver(ctx context.Context, from ...int) error {
 	w := r.world
 	for _, vip := range w.Options.VIPs {
 		if err := r.outsideElections(ctx, func(ctx context.Context) error {
-			j, err := r.holder(ctx, vip)
+			j, err := w.awaitHolder(ctx, vip)
 			if err != nil || !slices.Contains(from, j) {
 				return err
 			}
@@ -125,14 +117,14 @@ func (r *healthyRun) handOverAll(ctx context.Context) error {
 }
 
 func (r *healthyRun) failOver(ctx context.Context) error {
-	j, err := r.holder(ctx, siteVIPs[0])
+	j, err := r.world.awaitHolder(ctx, siteVIPs[0])
 	if err != nil {
 		return err
 	}
 	if err := r.world.kill(lab.Gateway, j); err != nil {
 		return err
 	}
-	_, err = r.holder(ctx, siteVIPs[0]) // until its lease ends, the dead gateway's kernel still forwards
+	_, err = r.world.awaitHolder(ctx, siteVIPs[0]) // until its lease ends, the dead gateway's kernel still forwards
 	if err := errors.Join(err, r.flowing(ctx)); err != nil {
 		return err
 	}

@@ -244,12 +244,7 @@ func (r *lastingRun) operate(ctx context.Context, t Turn) error {
 
 // handOver may be refused: the successor may be impaired, dead or a voter. The oracles judge what follows.
 func (r *lastingRun) handOver(ctx context.Context, vip netip.Addr, to int) {
-	w := r.world
-	j, _, err := w.holder(ctx, vip)
-	if err == nil && j != to {
-		_, err = w.Exec(lab.NodeName(j), w.Options.Binary, "handover", "--vip", vip.String(), "--to", lab.NodeName(to))
-	}
-	if err != nil {
+	if err := r.world.handOverTo(ctx, vip, to); err != nil {
 		r.say("  refused: %.300v", err)
 	}
 }

@@ -91,13 +91,7 @@ func (r *editsRun) connectAs(ctx context.Context, pod string, vip netip.Addr) (c
 // handOverWith hands the VIP over once its standbys are in sync, and demands that the calls still hear the partner.
 func (r *editsRun) handOverWith(ctx context.Context, vip netip.Addr, calls []*call) error {
 	w := r.world
-	if err := w.await(ctx, wholeWithin, w.inStep(ctx), func() error {
-		holder, _, err := w.holder(ctx, vip)
-		if err == nil {
-			_, err = w.Exec(lab.NodeName(holder), w.Options.Binary, "handover", "--vip", vip.String())
-		}
-		return err
-	}); err != nil {
+	if err := w.await(ctx, wholeWithin, w.inStep(ctx), func() error { return w.handOverTo(ctx, vip, anyNode) }); err != nil {
 		return err
 	}
 	woken := time.Now()

@@ -90,20 +90,14 @@ func (w *world) strike(ctx context.Context, f Fault, at map[Role]int) (repair fu
 // handOver gives the VIP in focus to the node of a role; the holder's stands for anybody.
 // Who holds is asked again each time, for an election may come first on a busy machine.
 func (w *world) handOver(ctx context.Context, to Role, at map[Role]int) error {
-	args := []string{"handover", "--vip", w.focus.String()}
 	if !slices.Contains(w.gatewaysOf(w.focus), at[to]) { // a pair has no second standby
 		to = Standby1
 	}
-	if to != Holder {
-		args = append(args, "--to", lab.NodeName(at[to]))
+	successor := at[to]
+	if to == Holder {
+		successor = anyNode
 	}
-	return w.await(ctx, backWithin, func() error {
-		j, _, err := w.holder(ctx, w.focus)
-		if err == nil && (to == Holder || j != at[to]) {
-			_, err = w.Exec(lab.NodeName(j), w.Options.Binary, args...)
-		}
-		return err
-	})
+	return w.await(ctx, backWithin, func() error { return w.handOverTo(ctx, w.focus, successor) })
 }
 
 var (

@@ -104,14 +104,8 @@ func (r *containedRun) writeRouteOfB(more ...netip.Addr) error {
 
 // handOver moves B's VIP to the gateway that the flaw concerns most.
 func (r *containedRun) handOver(ctx context.Context) error {
-	w, vip := r.world, r.Base.of(vipOfB)
-	return lab.AwaitEvery(ctx, time.Second/2, backWithin, func() error {
-		j, _, err := w.holder(ctx, vip)
-		if err == nil && j != r.Gateway {
-			_, err = w.Exec(lab.NodeName(j), w.Options.Binary, "handover", "--vip", vip.String(), "--to", lab.NodeName(r.Gateway))
-		}
-		return err
-	})
+	vip := r.Base.of(vipOfB)
+	return lab.AwaitEvery(ctx, time.Second/2, backWithin, func() error { return r.world.handOverTo(ctx, vip, r.Gateway) })
 }
 
 // comeAndGo adds a pod that connects and gets a callback. When the pod is deleted, the gateways must forget its open connection.

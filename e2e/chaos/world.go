@@ -223,18 +223,39 @@ func (w *world) holder(ctx context.Context, vip netip.Addr) (int, status.VIP, er
 	return 0, status.VIP{}, fmt.Errorf("nobody says that it holds %s", vip)
 }
 
-// places gives the node of each role. The second standby of a pair is a node of the trio.
-func (w *world) places(ctx context.Context) (at map[Role]int, err error) {
-	err = w.await(ctx, backWithin, func() error {
-		j, _, err := w.holder(ctx, w.focus)
-		at = map[Role]int{Holder: j}
+func (w *world) awaitHolder(ctx context.Context, vip netip.Addr) (j int, err error) {
+	err = w.await(ctx, backWithin, func() (err error) {
+		j, _, err = w.holder(ctx, vip)
 		return err
 	})
-	if err == nil {
-		own := w.gatewaysOf(w.focus)
-		rest := slices.DeleteFunc(w.Others(at[Holder]), func(j int) bool { return !slices.Contains(own, j) })
-		rest = append(rest, w.members(trio)...)
-		at[Standby1], at[Standby2] = rest[0], rest[1]
+	return j, err
+}
+
+// anyNode as the successor leaves the choice to the holder.
+const anyNode = 0
+
+// handOverTo asks the VIP's holder once for a handover, unless it is the successor already.
+func (w *world) handOverTo(ctx context.Context, vip netip.Addr, successor int) error {
+	j, _, err := w.holder(ctx, vip)
+	if err != nil || j == successor {
+		return err
 	}
-	return at, err
+	args := []string{"handover", "--vip", vip.String()}
+	if successor != anyNode {
+		args = append(args, "--to", lab.NodeName(successor))
+	}
+	_, err = w.Exec(lab.NodeName(j), w.Options.Binary, args...)
+	return err
+}
+
+// places gives the node of each role. The second standby of a pair is a node of the trio.
+func (w *world) places(ctx context.Context) (map[Role]int, error) {
+	holder, err := w.awaitHolder(ctx, w.focus)
+	if err != nil {
+		return nil, err
+	}
+	own := w.gatewaysOf(w.focus)
+	rest := slices.DeleteFunc(w.Others(holder), func(j int) bool { return !slices.Contains(own, j) })
+	rest = append(rest, w.members(trio)...)
+	return map[Role]int{Holder: holder, Standby1: rest[0], Standby2: rest[1]}, nil
 }
