@@ -94,11 +94,7 @@ func (r *editsRun) prepare(ctx context.Context) error {
 	r.lines = linesOf(r.site)
 	errs := []error{w.sh(lab.PartnerHost, "nft flush ruleset")} // the partner must answer every source
 	for name, addr := range partnerNames {
-		var texts []string
-		for _, a := range r.site.inFamilies(addr) {
-			texts = append(texts, a.String())
-		}
-		r.traffic.zone.Set(name, texts...)
+		r.traffic.publish(name, addr)
 		errs = append(errs, w.sh(lab.PartnerHost, fmt.Sprintf("ip address add %s/32 dev eth0; ip address add %s/128 dev eth0 nodad", addr, lab.Twin(addr))))
 	}
 	partner, err := w.Namespace(lab.PartnerHost)

@@ -153,11 +153,7 @@ func (t *traffic) stop() {
 
 // publish gives a name an address in each family.
 func (t *traffic) publish(name string, four netip.Addr) {
-	var addrs []string
-	for _, a := range t.site.inFamilies(four) {
-		addrs = append(addrs, a.String())
-	}
-	t.zone.Set(name, addrs...)
+	t.zone.SetAddrs(name, t.site.inFamilies(four)...)
 }
 
 // resolve returns an error unless a pod's DNS query for the name gets the address.

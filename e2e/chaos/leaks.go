@@ -160,7 +160,7 @@ func (r *leaksRun) install(ctx context.Context) error {
 
 // publish gives a name an address of the partner, in both families.
 func (r *leaksRun) publish(name string, addr netip.Addr) {
-	r.zone.Set(name, addr.String(), lab.Twin(addr).String())
+	r.zone.SetAddrs(name, addr, lab.Twin(addr))
 }
 
 func (r *leaksRun) writeRoutes() error {

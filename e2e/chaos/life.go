@@ -81,13 +81,7 @@ func LifeOf(seed uint64, events int) Life {
 	return l
 }
 
-// families returns the base family, and with dual also the other one.
-func (l Life) families(dual bool) []ipVersion {
-	if dual {
-		return []ipVersion{l.Base, l.Base.other()}
-	}
-	return []ipVersion{l.Base}
-}
+func (l Life) families(dual bool) []ipVersion { return l.Base.andOtherIf(dual) }
 
 func (l Life) String() string {
 	return fmt.Sprintf("IP versions of pods %v, Nodes %v, VIPs %v; routes to everything: %t; podCIDRs: %t",

@@ -13,6 +13,13 @@ type ipVersion int
 
 func (v ipVersion) other() ipVersion { return 10 - v }
 
+func (v ipVersion) andOtherIf(dual bool) []ipVersion {
+	if dual {
+		return []ipVersion{v, v.other()}
+	}
+	return []ipVersion{v}
+}
+
 // of returns an IPv4 address of the lab, or its twin.
 func (v ipVersion) of(four netip.Addr) netip.Addr {
 	if v == 6 {
@@ -75,13 +82,7 @@ func mishapOf(seed uint64, flaws []*Flaw) Mishap {
 	}
 }
 
-// families returns the base family, and the other one if dual is true.
-func (m Mishap) families(dual bool) []ipVersion {
-	if dual {
-		return []ipVersion{m.Base, m.Base.other()}
-	}
-	return []ipVersion{m.Base}
-}
+func (m Mishap) families(dual bool) []ipVersion { return m.Base.andOtherIf(dual) }
 
 func (m Mishap) String() string {
 	text := fmt.Sprintf("%s, in IPv%d", m.Flaw.Name, m.Family)

@@ -68,11 +68,7 @@ func (r *containedRun) populate() error {
 }
 
 func (r *containedRun) publish(name string, four netip.Addr) {
-	var addrs []string
-	for _, a := range r.addrsOf(four, r.DualDestinations) {
-		addrs = append(addrs, a.String())
-	}
-	r.traffic.zone.Set(name, addrs...)
+	r.traffic.zone.SetAddrs(name, r.addrsOf(four, r.DualDestinations)...)
 }
 
 func (r *containedRun) writeRouteOfA() error {

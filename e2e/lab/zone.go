@@ -35,12 +35,18 @@ func (z *Zone) Alias(name, target string) {
 
 // Set gives a name these addresses, and no others.
 func (z *Zone) Set(name string, addrs ...string) {
+	var parsed []netip.Addr
+	for _, a := range addrs {
+		parsed = append(parsed, netip.MustParseAddr(a))
+	}
+	z.SetAddrs(name, parsed...)
+}
+
+// SetAddrs is like Set, for parsed addresses.
+func (z *Zone) SetAddrs(name string, addrs ...netip.Addr) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
-	z.names[name] = nil
-	for _, a := range addrs {
-		z.names[name] = append(z.names[name], netip.MustParseAddr(a))
-	}
+	z.names[name] = addrs
 }
 
 // Questions that came for a name.
