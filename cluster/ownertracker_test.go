@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -191,5 +192,24 @@ func TestPlanTakes(t *testing.T) {
 		if got := plan.MatchesAnyRoute(netip.MustParseAddr(c.dst), c.protocol, c.port); got != c.want {
 			t.Errorf("%s protocol %d port %d: %t", c.dst, c.protocol, c.port, got)
 		}
+	}
+}
+
+// Without its address, a running bystander would be held as an unknown pod: for RegainAfter, or until a dead agent is back.
+func TestOnlyABystanderKeepsItsAddressAfterABoot(t *testing.T) {
+	started, waiting := netip.MustParseAddr("10.244.1.7"), netip.MustParseAddr("10.244.1.8")
+	pods := []Pod{
+		{Name: "started", UID: "started", Addrs: []netip.Addr{started}},
+		{Name: "waiting", UID: "waiting", Addrs: []netip.Addr{waiting}},
+	}
+	network := NodeNetwork{
+		LinkOf:         map[netip.Addr]PodLink{started: {Interface: 1}, waiting: {Interface: 2}},
+		Interfaces:     map[int]bool{1: true, 2: true},
+		NoPodSinceBoot: true,
+		Bystanders:     []Arrival{{UID: "started", Addrs: []netip.Addr{started}}},
+	}
+	var tracker OwnerTracker
+	if owned := AddrsOf(tracker.Update(pods, network, true, time.Now()).Pods); !slices.Equal(owned, []netip.Addr{started}) {
+		t.Errorf("the pods own %v, want only %s", owned, started)
 	}
 }
