@@ -3,7 +3,9 @@ package e2e
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"regexp"
 	"strconv"
@@ -14,6 +16,7 @@ import (
 	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/lab"
+	"github.com/sallyport/sallyport/snat"
 )
 
 // gateWorld has a gateway on n1. The pods of n2 pass the CNI plugin. The route "public" selects by annotation, and the route
@@ -201,5 +204,46 @@ func TestOnlyBystandersStartWithoutTheAgent(t *testing.T) {
 	t.Parallel()
 	for _, mode := range ciliumModes(variants(2, []lab.CiliumMode{"", lab.CiliumTunnel, lab.CiliumDefault, lab.CiliumLegacy, lab.CiliumNative})) {
 		t.Run(cmp.Or(string(mode), "bridge"), func(t *testing.T) { newGateWorld(t, mode).onlyBystandersStartWithoutTheAgent() })
+	}
+}
+
+// After a boot, a pod that waits in the plugin already has its network. It would answer a stray segment from its own address.
+func TestAGatewayWithoutItsAgentPassesNoSegmentToAPod(t *testing.T) {
+	t.Parallel()
+	w := startPlain(t, lab.Options{GatewayArgs: unhurried}, families)
+	standby := w.Others(w.holder())[0]
+	const port = 8099
+	var server net.Listener
+	w.in(lab.PartnerHost, func() (err error) {
+		server, err = net.Listen("tcp", fmt.Sprint(":", port))
+		return err
+	})
+	defer server.Close()
+	var partnersEnds []net.Conn
+	for _, f := range families {
+		c, err := w.Dial(selected(standby), netip.AddrPortFrom(f.partner, port), 0)
+		w.must(err)
+		defer c.Close()
+		partnersEnd, err := server.Accept()
+		w.must(err)
+		partnersEnds = append(partnersEnds, partnersEnd)
+	}
+	_, err := w.PowerCut(standby)
+	w.must(errors.Join(err, w.Reboot(standby)))
+	_, err = w.StartGateway(standby)
+	w.must(err)
+	w.await(w.ready(lab.Gateway, standby))
+	w.nft(lab.PartnerHost, fmt.Sprintf(`table inet watch { chain wrong { type filter hook prerouting priority -400;
+		tcp dport %d ip saddr != %s counter; tcp dport %[1]d ip6 saddr != %[3]s counter; }; }`, port, theVIP, theVIP6))
+	for _, partnersEnd := range partnersEnds {
+		before := w.dropped(lab.Gateway, standby)[snat.RefusedInvalid].Packets
+		w.must(partnersEnd.(*net.TCPConn).CloseWrite())
+		await.True(t, "the gateway drops the partner's FIN", func() bool {
+			if seen, _ := w.Exec(lab.PartnerHost, "nft", "list table inet watch"); strings.Count(seen, "packets 0 ") != len(families) {
+				t.Fatalf("the partner has seen a wrong source:\n%s", seen)
+			}
+			return w.dropped(lab.Gateway, standby)[snat.RefusedInvalid].Packets > before
+		})
+		w.must(errors.Join(partnersEnd.(*net.TCPConn).SetLinger(0), partnersEnd.Close()))
 	}
 }

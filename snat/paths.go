@@ -165,6 +165,11 @@ func (b *builder) replies() []nf.Chain {
 func (b *builder) forward() nf.Chain {
 	return nf.Chain{Name: "forward", Hook: nf.ForwardMangle, Rules: slices.Concat(
 		[]nf.Rule{{Match: nf.Match{Mark: &b.replyMark}, Action: nf.Goto{Chain: "reply-out"}}},
+		// An agent drops such a packet earlier. After a boot, the gateway may create the tunnel before the agent runs.
+		[]nf.Rule{{
+			Match: nf.Match{In: b.device, State: nf.Invalid}, Count: RefusedInvalid, Action: nf.Drop{},
+			Why: "fail closed: a pod would answer it with a reset from its own address",
+		}},
 		b.callbackRules.intoTunnel, b.closedPorts.forward,
 	)}
 }
