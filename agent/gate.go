@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/netip"
 	"path/filepath"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/sallyport/sallyport/agent/cni"
@@ -19,6 +21,7 @@ func (a *Agent) gatePart() part {
 		Tasks: []task.Task{
 			{Name: "gate", Run: a.gate.Run},
 			{Name: "new pods", Run: func(ctx context.Context) error { return a.gate.Listen(ctx, a.handleNewPod) }},
+			{Name: "inherited pods", Run: task.Infallible(a.reportInheritedPods)},
 		},
 		Problems: sources{a.gate.Problems, func() []cluster.Problem { return a.gate.RuntimeProblems(a.wanted.Load().view.Pods) }},
 	}
@@ -50,6 +53,42 @@ func (a *Agent) handleNewPod(ctx context.Context, pod cluster.Arrival, reply cni
 		reply.Yes()
 	}
 	a.reporter.ReportNewPod(ctx, pod, a.currentPlan, a.arrivals.IsAccepted, reply.End)
+}
+
+// inheritedPod is a new pod whose addresses the previous agent knew only from the CNI plugin.
+type inheritedPod struct {
+	cluster.Arrival
+	waitForRules func(context.Context) error
+}
+
+// inheritAddrs takes over what the previous agent knew about its pods' addresses, and the API server may not show yet. Otherwise
+// a new pod would get the routes of its address's previous pod. saved are the pods of that agent's view.
+func (a *Agent) inheritAddrs(saved []cluster.Pod) {
+	rules := a.gate.Published()
+	if !rules.Live {
+		return
+	}
+	a.addrOwners.Inherit(saved, rules.Know)
+	for _, known := range rules.Pods {
+		pod := cluster.Arrival{UID: known.UID, Addrs: known.Addrs, Node: a.cfg.NodeName}
+		hasSavedAddrs := func(p cluster.Pod) bool { return p.UID == pod.UID && len(p.Addrs) > 0 }
+		if pod.Valid() && !slices.ContainsFunc(saved, hasSavedAddrs) {
+			a.inheritedPods = append(a.inheritedPods, inheritedPod{pod, a.arrivals.Resume(pod)})
+		}
+	}
+}
+
+// reportInheritedPods continues the previous agent's reports to the holders.
+func (a *Agent) reportInheritedPods(ctx context.Context) {
+	var reports sync.WaitGroup
+	defer reports.Wait()
+	for _, pod := range a.inheritedPods {
+		reports.Go(func() {
+			if pod.waitForRules(ctx) == nil {
+				a.reporter.ReportNewPod(ctx, pod.Arrival, a.currentPlan, a.arrivals.IsAccepted, func() {})
+			}
+		})
+	}
 }
 
 // pluginSettings returns what the plugin needs to know to start bystanders without the agent.

@@ -42,6 +42,22 @@ func (t *OwnerTracker) Assigned(a Arrival, now time.Time) {
 	}
 }
 
+// Inherit keeps a terminating pod from regaining an address that the previous agent has taken from it. saved are the pods of that
+// agent's view, and owned reports whether its rules had a pod's address. Other pods are left alone, because the saved view can be
+// newer than the rules. Call Inherit before the first Update.
+func (t *OwnerTracker) Inherit(saved []Pod, owned func(Arrival) bool) {
+	for _, p := range saved {
+		if !p.Terminating || p.isHandWritten() {
+			continue
+		}
+		for _, addr := range p.Addrs {
+			if !owned(Arrival{UID: p.UID, Addrs: []netip.Addr{addr}}) {
+				t.transferAddr([]Pod{p}, addr, "")
+			}
+		}
+	}
+}
+
 // applyAssignments applies and removes the pending reports whose pods are in the view. It discards those that have timed out.
 func (t *OwnerTracker) applyAssignments(pods []Pod, now time.Time) {
 	t.assigned.mu.Lock()

@@ -49,3 +49,23 @@ func TestTheCNIDecidesWhoHasAnAddress(t *testing.T) {
 		})
 	}
 }
+
+func TestATerminatingPodRegainsNoAddressAtARestart(t *testing.T) {
+	addrs := []netip.Addr{netip.MustParseAddr("10.244.1.7")}
+	for name, c := range map[string]struct {
+		saved        Pod
+		owned, keeps bool
+	}{
+		"it has lost the address": {saved: Pod{UID: "u", Terminating: true}},
+		"it still runs":           {saved: Pod{UID: "u", Terminating: true}, owned: true, keeps: true},
+		"newer than the rules":    {saved: Pod{UID: "u"}, keeps: true},
+		"hand-written":            {saved: Pod{Terminating: true}, keeps: true},
+	} {
+		var tracker OwnerTracker
+		c.saved.Addrs = addrs
+		tracker.Inherit([]Pod{c.saved}, func(Arrival) bool { return c.owned })
+		if has := len(tracker.Update([]Pod{c.saved}, NodeNetwork{}, true, time.Now()).Pods[0].Addrs) > 0; has != c.keeps {
+			t.Errorf("%s: the pod has the address: %t", name, has)
+		}
+	}
+}

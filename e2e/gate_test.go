@@ -200,10 +200,50 @@ func (w gateWorld) onlyBystandersStartWithoutTheAgent() {
 	}
 }
 
+// heirOfSelectedPod schedules a pod at the address of a selected pod that is gone, and that the API still shows as terminating.
+func (w gateWorld) heirOfSelectedPod(spec lab.PodSpec) *lab.Pod {
+	former := w.schedule(lab.PodSpec{Name: "before-" + spec.Name, Annotations: map[string]string{lab.RoutesAnnotation: "public"}})
+	w.must(w.add(w.t.Context(), former))
+	terminating := former.Manifest()
+	terminating.Deleting = true
+	w.must(w.Manifests.WritePod(terminating))
+	w.must(w.LosePod(former.Name))
+	spec.Addr = former.Addr
+	return w.schedule(spec)
+}
+
+// newPodsOutlastARestart restarts the agent before the API shows the addresses of new pods.
+func (w gateWorld) newPodsOutlastARestart() {
+	payments := map[string]string{lab.RoutesAnnotation: "payments"}
+	unselected := w.heirOfSelectedPod(lab.PodSpec{Name: "unselected-heir"})
+	recreated := w.heirOfSelectedPod(lab.PodSpec{Name: "recreated", Annotations: payments})
+	withFormerSandbox := recreated.Manifest()
+	withFormerSandbox.Addr = netip.MustParseAddr("10.244.2.250")
+	w.must(w.Manifests.WritePod(withFormerSandbox))
+	early := w.schedule(lab.PodSpec{Name: "early", Annotations: map[string]string{lab.RoutesAnnotation: "public"}})
+	for _, pod := range []*lab.Pod{early, unselected, recreated} {
+		w.must(w.add(w.t.Context(), pod))
+	}
+
+	w.must(w.agent(2).Stop())
+	w.runGatedAgent()
+	if w.runtime.Plugin().ReadRules().Select([]netip.Addr{recreated.Addr}) {
+		w.t.Error("a recreated sandbox has the routes of its address's previous pod")
+	}
+	for _, f := range families {
+		w.sees(unselected.Name, f.public, f.node(2))
+	}
+	w.isSteered(early.Name)
+}
+
 func TestOnlyBystandersStartWithoutTheAgent(t *testing.T) {
 	t.Parallel()
 	for _, mode := range ciliumModes(variants(2, []lab.CiliumMode{"", lab.CiliumTunnel, lab.CiliumDefault, lab.CiliumLegacy, lab.CiliumNative})) {
-		t.Run(cmp.Or(string(mode), "bridge"), func(t *testing.T) { newGateWorld(t, mode).onlyBystandersStartWithoutTheAgent() })
+		t.Run(cmp.Or(string(mode), "bridge"), func(t *testing.T) {
+			w := newGateWorld(t, mode)
+			w.newPodsOutlastARestart()
+			w.onlyBystandersStartWithoutTheAgent()
+		})
 	}
 }
 

@@ -54,6 +54,13 @@ func (l *List) Renew(ctx context.Context, a cluster.Arrival) error {
 	return l.wait(ctx, l.register(a, true))
 }
 
+// Resume records an arrival that an earlier process has accepted. It does so at once, so that the first view already has the
+// pod's addresses. The caller must call wait, which returns like Add.
+func (l *List) Resume(a cluster.Arrival) (wait func(context.Context) error) {
+	e := l.register(a, false)
+	return func(ctx context.Context) error { return l.wait(ctx, e) }
+}
+
 func (l *List) wait(ctx context.Context, e *entry) error {
 	defer l.release(e)
 	select {
