@@ -18,6 +18,9 @@ var holdAdvice = []struct {
 	{steer.InPodPool, cluster.DestinationInPodPool,
 		"connections to a route's destination were dropped, because it is inside the pod pool, " +
 			"where routes steer only hostnames and CIDRs of at most 256 addresses: list the partner in that form, add it to except, or narrow --pod-pool"},
+	{steer.InBlock, cluster.DestinationInBlock,
+		"connections to a route's destination were rejected, because it is inside a block of egress IPs: " +
+			"narrow the block, or add the host to the route's except"},
 }
 
 // describeHolds adds a note for each of these counters that is not zero. It adds notes instead of problems, because a counter

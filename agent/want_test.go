@@ -91,6 +91,10 @@ func drawView(t *rapid.T) cluster.Snapshot {
 	if oneIn(t, 4, "invalid route") {
 		s.Invalid = []cluster.InvalidRoute{{Name: "bad", PodSelector: cluster.Selector{MatchLabels: map[string]string{"pod": "0"}}, Destinations: drawDestinations(t)}}
 	}
+	if oneIn(t, 3, "blocks") {
+		blocks := prefixesOf("203.0.113.0/27", "2001:db8:5::/120")
+		s = s.WithBlocks(cluster.Blocks{drawnVIPs[0]: blocks[0], drawnVIPs[2]: blocks[1]})
+	}
 	for i, addrs := range [][]netip.Addr{addrsOf("10.244.1.10", "fd00:244:1::10"), addrsOf("10.244.1.11", "fd00:244:1::11"), addrsOf("10.244.1.12"), nil} {
 		if annotation := rapid.SampledFrom([]string{"none", "", "r0", "r0", "r0,r1", "r1,r2"}).Draw(t, "annotation"); addrs != nil || oneIn(t, 4, "pending") {
 			s.Pods = append(s.Pods, cluster.Pod{

@@ -4,8 +4,11 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
 var (
@@ -69,4 +72,43 @@ func FuzzAdvertisedBlocks(f *testing.F) {
 			t.Errorf("%v changes in an advert", blocks)
 		}
 	})
+}
+
+func TestWhichHostsInABlockAreHeld(t *testing.T) {
+	vip, host := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.150")
+	only, subnet := netip.PrefixFrom(host, 32), netip.MustParsePrefix("192.0.2.0/24")
+	for name, c := range map[string]struct {
+		edit func(*Snapshot)
+		held bool
+	}{
+		"a wide destination":  {func(*Snapshot) {}, true},
+		"a narrow one":        {func(s *Snapshot) { s.Routes[0].Destinations[0].CIDR = only }, true},
+		"an exception":        {func(s *Snapshot) { s.Routes[0].Destinations[0].Except = []netip.Prefix{only} }, false},
+		"a wide exception":    {func(s *Snapshot) { s.Routes[0].Destinations[0].Except = []netip.Prefix{subnet} }, false},
+		"failClosed is false": {func(s *Snapshot) { s.Routes[0].FailOpen = true }, false},
+		"a node":              {func(s *Snapshot) { s.Nodes = []Node{{Name: "n2", Addrs: []netip.Addr{host}}} }, false},
+		"an internal CIDR":    {func(s *Snapshot) { s.Internal = []netip.Prefix{subnet} }, false},
+	} {
+		everything := []Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}}
+		s := Snapshot{
+			Namespaces: []Namespace{{Name: "shop"}},
+			Pods:       []Pod{{Namespace: "shop", Name: "pay", Node: "n1", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.10")}}},
+			Routes:     []Route{{Name: "all", VIPs: []netip.Addr{vip}, PodSelector: &Selector{}, Destinations: everything}},
+		}
+		c.edit(&s)
+		s.Nodes = append(s.Nodes, Node{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}})
+		s = s.WithBlocks(Blocks{vip: netip.MustParsePrefix("192.0.2.128/27")})
+		plan, _ := Build(s, nil)
+		unknown := UnknownPodRanges{Ranges: []netip.Prefix{netip.MustParsePrefix("10.244.1.0/24")}}
+		var kinds []HoldKind
+		for _, h := range (NodeView{Snapshot: s, Plan: plan, PodRanges: unknown}).Holds() {
+			to := netfilter.Cover(slices.Concat(h.To.DefaultTargets, slices.Concat(h.To.Classes...)), h.To.Except...)
+			if slices.ContainsFunc(to, only.Overlaps) {
+				kinds = append(kinds, h.Kind)
+			}
+		}
+		if want := map[bool][]HoldKind{true: {HoldInBlock, HoldUnknownInBlock}}[c.held]; !slices.Equal(kinds, want) {
+			t.Errorf("%s: the holds are %v, want %v", name, kinds, want)
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -25,6 +26,9 @@ const (
 	HoldExclusive HoldKind = "exclusive"  // an exclusive route has the destination, and does not select the pod
 	HoldRouteless HoldKind = "routeless"  // the pod's destinations are not known: see routeless.go
 	HoldInPool    HoldKind = "wide"       // the pod's route has the destination, but cannot steer it: see podpool.go
+
+	HoldInBlock        HoldKind = "in-block"         // the pod's route has the destination, which lies in a block of egress IPs
+	HoldUnknownInBlock HoldKind = "unknown-in-block" // like HoldUnknown, for such a destination
 )
 
 // Hold is traffic that a node holds back, unless a route steers it.
@@ -63,6 +67,9 @@ func (h Hold) StandsForARoute() bool {
 	return !h.IfMasqueraded && lacksRouteOrPod
 }
 
+// InBlocks reports whether the hold's destinations lie in blocks of egress IPs, which Plan.Excluded contains.
+func (h Hold) InBlocks() bool { return h.Kind == HoldInBlock || h.Kind == HoldUnknownInBlock }
+
 // NodeView is what decides one node's holds in one address family.
 type NodeView struct {
 	Snapshot // the node's part of the cluster state
@@ -94,9 +101,29 @@ func (n NodeView) Holds() []Hold {
 	if !routeless.empty() {
 		holds = append(holds, Hold{Kind: HoldRouteless, From: routeless, To: n.outsideCluster(), SparesDNSAndAPI: true})
 	}
-	return slices.DeleteFunc(append(holds, n.holdsInPool(unknown, routeless)...), func(h Hold) bool {
+	holds = slices.Concat(holds, n.holdsInBlocks(unknown), n.holdsInPool(unknown, routeless))
+	return slices.DeleteFunc(holds, func(h Hold) bool {
 		return h.From.empty() || len(h.To.Sources)+len(h.To.DefaultTargets) == 0
 	})
+}
+
+// holdsInBlocks returns the holds on packets to other hosts inside a block, which no route can steer. They spare the addresses
+// that are the cluster's own for another reason.
+func (n NodeView) holdsInBlocks(unknown Senders) []Hold {
+	reachesIntoBlock := func(r *PlannedRoute) bool { return !r.FailOpen && len(r.InBlocks) > 0 }
+	if !slices.ContainsFunc(n.Plan.Routes, func(r PlannedRoute) bool { return reachesIntoBlock(&r) }) {
+		return nil
+	}
+	plan := Plan{Pods: n.Plan.Pods, Routes: slices.Clone(n.Plan.Routes)}
+	for i := range plan.Routes {
+		plan.Routes[i].Destinations = plan.Routes[i].InBlocks
+	}
+	blocks := filter(slices.Collect(maps.Values(n.Plan.Blocks)), func(p *netip.Prefix) bool { return n.Family.Has(p.Addr()) })
+	own := n.ownRangesBesideBlocks(n.InternalRanges())
+	plan.Excluded = filter(own, func(p *netip.Prefix) bool { return slices.ContainsFunc(blocks, p.Overlaps) })
+	selected := holdOnOwnPods(HoldInBlock, plan, reachesIntoBlock)
+	selected.Reject = true
+	return []Hold{selected, {Kind: HoldUnknownInBlock, From: unknown, To: destinationsOf(plan, reachesIntoBlock)}}
 }
 
 // holdsInPool returns the holds on masqueraded packets into the pod pool, which the other holds leave out.
@@ -112,7 +139,7 @@ func (n NodeView) holdsInPool(unknown, routeless Senders) []Hold {
 	for i := range plan.Routes {
 		plan.Routes[i].Destinations = plan.Routes[i].InPool
 	}
-	own := reservedRanges(nodesOf(n.Nodes, new(problems)), n.Plan.VIPs, nil, n.Internal).prefixes()
+	own := n.ownRangesBesideBlocks(n.Internal)
 	plan.Excluded = filter(own, func(p *netip.Prefix) bool { return slices.ContainsFunc(pools, p.Overlaps) })
 	wholePool := netfilter.Classifier{Except: plan.Excluded}
 	for _, pool := range pools {
@@ -127,6 +154,12 @@ func (n NodeView) holdsInPool(unknown, routeless Senders) []Hold {
 		holds[i].IfMasqueraded = true
 	}
 	return holds
+}
+
+// ownRangesBesideBlocks returns the cluster's own CIDRs with the internal ones. The blocks do not count as internal.
+func (n NodeView) ownRangesBesideBlocks(internal []netip.Prefix) []netip.Prefix {
+	internal = filter(internal, func(p *netip.Prefix) bool { return *p != n.Plan.Blocks[n.Plan.Blocks.VIP(p.Addr())] })
+	return reservedRanges(nodesOf(n.Nodes, new(problems)), n.Plan.VIPs, nil, internal).prefixes()
 }
 
 // holdOnOwnPods returns a hold on the packets from some routes' pods to these routes' destinations.

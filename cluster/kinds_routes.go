@@ -42,6 +42,10 @@ var (
 		Code: "destination-in-pod-pool", Reason: Misconfigured, Effect: Drop,
 		Meaning: "a node has dropped connections to a wide destination inside the pod pool",
 	})
+	DestinationInBlock = declare(ProblemKind{
+		Code: "destination-in-block", Reason: Misconfigured, Effect: Drop,
+		Meaning: "a node has rejected connections to a destination inside a block",
+	})
 	DestinationExcluded = declare(ProblemKind{
 		Code: "destination-excluded", Reason: Misconfigured,
 		Meaning: "nothing is left of a destination outside its exceptions and the cluster's own addresses",

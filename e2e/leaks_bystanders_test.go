@@ -262,6 +262,25 @@ func TestBlockLeavesItsNeighboursReachable(t *testing.T) {
 	for _, j := range []int{1, 2} { // the holder and a standby
 		w.connectsInBothFamilies(selected(j), server.Addr())
 	}
-	w.must(w.Manifests.WriteRoute("payments", routeToEverything(w.lastOfBlock(theVIP), w.lastOfBlock(theVIP6))))
-	w.says(lab.Agent, 1, "inside a block")
+	everything := routeToEverything(w.lastOfBlock(theVIP), w.lastOfBlock(theVIP6))
+	w.must(w.Manifests.WriteRoute("payments", everything))
+	held := func() uint64 { return w.dropped(lab.Agent, 1)[steer.InBlock].Packets }
+	for _, addr := range []netip.Addr{server.Addr(), lab.Twin(server.Addr())} {
+		before := held()
+		await.True(t, "a host that the route covers is blocked", func() bool {
+			c, err := w.Dial(selected(1), netip.AddrPortFrom(addr, bystanderPort), time.Second)
+			if err == nil {
+				_ = c.Close()
+			}
+			return err != nil && held() > before
+		})
+	}
+	_, err = w.AddPod(lab.PodSpec{Name: "without-route", Node: 1})
+	w.must(err)
+	w.connectsInBothFamilies("without-route", server.Addr())
+	w.must(w.Manifests.WriteRoute("payments", strings.NewReplacer(
+		"0.0.0.0/0", fmt.Sprintf("0.0.0.0/0, except: [%s/32]", server.Addr()),
+		`"::/0"`, fmt.Sprintf(`"::/0", except: ["%s/128"]`, lab.Twin(server.Addr())),
+	).Replace(everything)))
+	w.connectsInBothFamilies(selected(1), server.Addr())
 }

@@ -203,7 +203,9 @@ func TestWhichConnectionsAreEndedAndReported(t *testing.T) {
 		{"refused rules", []step{oldRoute, func(n *node) { n.unapplied = true }}, never, "cannot apply"},
 		{"IPVS", []step{steered, byService, func(n *node) { n.local = service.Addr() }}, never, "IPVS"},
 		{"a route to a ClusterIP", []step{byService, func(n *node) { n.route.Destinations = to("10.96.0.7/32") }}, afterGrace, ended},
-		{"a host inside a block", []step{inABlock, steered}, never, "inside a block"},
+		{"a host inside a block", []step{inABlock, steered}, atOnce, "inside a block"},
+		{"a host inside a block, before the route", []step{inABlock, while(noRoute)}, afterGrace, "inside a block"},
+		{"a host inside a block, with failClosed false", []step{inABlock, oldRoute, failOpen}, never, "inside a block"},
 
 		{"another site at a new address", []step{hostname, while(moved), resolved}, never, silent},
 		{"another site in the pod's grace", []step{hostname, moved, justSelected, resolved}, never, silent},

@@ -94,7 +94,8 @@ func (d *Detector) Judge(suspects []Connection, isLocal func(netip.Addr) bool, b
 		if !began.Before(v.grace.end) {
 			// Without the rules, the pod's next connection would not be steered either.
 			beganWithoutRules := v.cause == beganInGap || v.cause == predatesRoute
-			end[c.ID] = d.applied && !route.FailOpen && beganWithoutRules
+			rulesCoverTheNext := beganWithoutRules || v.cause == toVIPBlock
+			end[c.ID] = d.applied && !route.FailOpen && rulesCoverTheNext
 			if d.isReported(c, v) {
 				d.report(d.pods[c.Pod], route, c, v, end[c.ID])
 				v.counted = true
@@ -116,7 +117,7 @@ func (d *Detector) firstVerdict(c Connection, route *cluster.PlannedRoute, bySer
 	grace := d.grace.of(c)
 	switch to := c.To.Addr(); {
 	case !isLocal(to) && d.onlyBlockExcludes(to):
-		return verdict{cause: toVIPBlock}
+		return verdict{cause: toVIPBlock, grace: grace}
 	case isLocal(to) || !to.IsGlobalUnicast():
 		return verdict{cause: harmless}
 	// The routes exclude the cluster's own addresses, but a match before DNAT or inside a block has not tested for them.

@@ -76,6 +76,8 @@ func (d *Detector) report(pod podID, route *cluster.PlannedRoute, c Connection, 
 // describeCause returns the advice of a Report. A connection is "steered" if the node's rules send it through the VIP.
 func describeCause(c cause, agentEndsIt, failOpen bool) string {
 	switch {
+	case c == toVIPBlock:
+		return "no route matches a host inside a block of egress IPs: narrow the block, or add the host to the route's except"
 	case agentEndsIt:
 		return "it began while the pod was not steered, and the agent has ended it; check whether the partner rejected requests"
 	// The connection began while the route applied (beganInGap), or it is older than a route that fails closed. The agent ends such
@@ -84,8 +86,6 @@ func describeCause(c cause, agentEndsIt, failOpen bool) string {
 		return "the agent cannot apply its rules: see the node's other problems"
 	case c == ipvs:
 		return "connections through an IPVS Service are not steered: connect to the partner's own address"
-	case c == toVIPBlock:
-		return "no route matches a host inside a block of egress IPs: narrow the block, or add the host to the route's except"
 	case c == clusterIP:
 		return "routes match after Service DNAT: list the addresses of the Service's endpoints in the route"
 	}

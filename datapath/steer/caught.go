@@ -102,22 +102,20 @@ func (c *Caught) Add(n Node, hairpin cluster.Hairpin, responses Responses) {
 }
 
 // neverCaught returns the cluster's own CIDRs that can be exceptions of all classes, and so need to be stored only once. It leaves
-// out two kinds: those with one of the sorted floating addresses, and the parts of the pod pool that a hold must see.
+// out two kinds: those with one of the sorted floating addresses, and the parts of the pod pool or of a block that a hold
+// must see.
 func neverCaught(plan cluster.Plan, holds []cluster.Hold, floating []netip.Addr) map[netip.Prefix]bool {
 	never := map[netip.Prefix]bool{}
-	var inPool []nf.Target
-	for _, h := range holds {
-		if h.IfMasqueraded {
-			inPool = slices.Concat(inPool, h.To.DefaultTargets, slices.Concat(h.To.Classes...))
-		}
-	}
-	pool := nf.Cover(inPool)
+	pool, blocks := heldCIDRs(holds, ifMasqueraded), heldCIDRs(holds, cluster.Hold.InBlocks)
 	for _, cidr := range plan.Excluded {
 		if !slices.ContainsFunc(pool, cidr.Overlaps) {
 			never[cidr] = true
 		}
 	}
 	for _, h := range holds {
+		if h.InBlocks() {
+			continue
+		}
 		// A deleted route's partner can lie in a CIDR that the plan excludes whole.
 		if !h.IfMasqueraded && h.Kind != cluster.HoldRouteless && !slices.Equal(h.To.Except, plan.Excluded) {
 			maps.DeleteFunc(never, func(cidr netip.Prefix, _ bool) bool {
@@ -133,9 +131,21 @@ func neverCaught(plan cluster.Plan, holds []cluster.Hold, floating []netip.Addr)
 	}
 	maps.DeleteFunc(never, func(cidr netip.Prefix, _ bool) bool {
 		i, _ := slices.BinarySearchFunc(floating, cidr.Addr(), netip.Addr.Compare)
-		return i < len(floating) && cidr.Contains(floating[i])
+		hasFloating := i < len(floating) && cidr.Contains(floating[i])
+		return hasFloating || slices.ContainsFunc(blocks, cidr.Overlaps)
 	})
 	return never
+}
+
+// heldCIDRs returns the destinations of some holds.
+func heldCIDRs(holds []cluster.Hold, applies func(cluster.Hold) bool) []netip.Prefix {
+	var targets []nf.Target
+	for _, h := range holds {
+		if applies(h) {
+			targets = slices.Concat(targets, h.To.DefaultTargets, slices.Concat(h.To.Classes...))
+		}
+	}
+	return nf.Cover(targets)
 }
 
 // catch adds the destinations of h to the class of each of its senders. Other pods may share that class, so the sender gets a

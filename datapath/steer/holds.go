@@ -24,6 +24,8 @@ const (
 	ByClusterIP = "held_cluster_ip"
 	// InPodPool counts the packets to a partner inside the pod pool, which only a wide destination covers.
 	InPodPool = "held_in_pod_pool"
+	// InBlock counts the packets to a route's destination inside a block of egress IPs.
+	InBlock = "held_in_block"
 )
 
 var counterOf = map[cluster.HoldKind]string{
@@ -34,6 +36,9 @@ var counterOf = map[cluster.HoldKind]string{
 	cluster.HoldExclusive: NotSelected,
 	cluster.HoldRouteless: NoRoute,
 	cluster.HoldInPool:    InPodPool,
+
+	cluster.HoldInBlock:        InBlock,
+	cluster.HoldUnknownInBlock: UnknownPod,
 }
 
 // KnownPodSet has the addresses of the node's pods that the agent knows.
