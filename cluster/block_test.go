@@ -76,6 +76,7 @@ func FuzzAdvertisedBlocks(f *testing.F) {
 
 func TestWhichHostsInABlockAreHeld(t *testing.T) {
 	vip, host := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.150")
+	pod := netip.MustParseAddr("10.244.1.10")
 	only, subnet := netip.PrefixFrom(host, 32), netip.MustParsePrefix("192.0.2.0/24")
 	for name, c := range map[string]struct {
 		edit func(*Snapshot)
@@ -92,7 +93,7 @@ func TestWhichHostsInABlockAreHeld(t *testing.T) {
 		everything := []Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}}
 		s := Snapshot{
 			Namespaces: []Namespace{{Name: "shop"}},
-			Pods:       []Pod{{Namespace: "shop", Name: "pay", Node: "n1", Addrs: []netip.Addr{netip.MustParseAddr("10.244.1.10")}}},
+			Pods:       []Pod{{Namespace: "shop", Name: "pay", Node: "n1", Addrs: []netip.Addr{pod}}},
 			Routes:     []Route{{Name: "all", VIPs: []netip.Addr{vip}, PodSelector: &Selector{}, Destinations: everything}},
 		}
 		c.edit(&s)

@@ -36,10 +36,13 @@ func TestAHostInABlockIsCaughtAlsoInsideThePodPool(t *testing.T) {
 		view := cluster.Snapshot{
 			Namespaces: []cluster.Namespace{{Name: "shop"}}, PodPool: pool,
 			Nodes: []cluster.Node{
-				{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}, {Name: "n2", Addrs: []netip.Addr{otherNode.Addr()}},
+				{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}},
+				{Name: "n2", Addrs: []netip.Addr{otherNode.Addr()}},
 			},
-			Pods:   []cluster.Pod{{Namespace: "shop", Name: "pay", Node: "n1", Addrs: []netip.Addr{pod}}},
-			Routes: []cluster.Route{{Name: "all", VIPs: []netip.Addr{vip}, PodSelector: &cluster.Selector{}, Destinations: everything}},
+			Pods: []cluster.Pod{{Namespace: "shop", Name: "pay", Node: "n1", Addrs: []netip.Addr{pod}}},
+			Routes: []cluster.Route{
+				{Name: "all", VIPs: []netip.Addr{vip}, PodSelector: &cluster.Selector{}, Destinations: everything},
+			},
 		}.WithBlocks(cluster.Blocks{vip: netip.MustParsePrefix("10.1.0.128/27")})
 		plan, _ := cluster.Build(view, nil)
 		caught := steer.NewCaught()
