@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -81,6 +83,8 @@ func TestBlockTakesTheFastPath(t *testing.T) {
 func TestBlockRouteChangesItsAddress(t *testing.T) {
 	inAreaBlocks(t)
 	w := startBlocks(t, blockKinds["onlink"], 0)
+	w.nft(lab.PartnerHost, `table inet stateful { chain in { type filter hook input priority 0;
+		ct state new tcp flags & syn == 0 drop; }; }`)
 	var streams []*lab.Stream
 	var oneWay net.Conn
 	w.in(selected(3), func() (err error) {
@@ -93,9 +97,11 @@ func TestBlockRouteChangesItsAddress(t *testing.T) {
 		w.payAs(addr, lab.Twin(addr))
 		for to, as := range map[netip.Addr]netip.Addr{partner: addr, partner6: lab.Twin(addr)} {
 			w.seenEventually(selected(3), to, as, former, lab.Twin(former))
-			s, err := w.StartListening(selected(3), to)
+			reading, err := w.StartListening(selected(3), to)
 			w.must(err)
-			streams = append(streams, s)
+			sending, err := w.StartStream(selected(3), to, 100*time.Millisecond)
+			w.must(err)
+			streams = append(streams, reading, sending)
 		}
 		former = addr
 		arrived := w.countAt(lab.PartnerHost, fmt.Sprintf("ip saddr %s udp dport %d", addr, lab.DiscardPort))
@@ -112,15 +118,15 @@ func TestBlockRouteChangesItsAddress(t *testing.T) {
 	w.holderOf(theVIP6, 2, 3)
 	w.survive(streams)
 
-	// The first tenant gets the block's first address. Only the connections from that address end, in both families.
+	// The first tenant gets the block's first address. Only the connections from that address end, in both families. The
+	// partner's firewall drops the segments of unknown connections, so the reset must come from the pod's node.
 	w.addTenants(1)
 	hasPassed := func(s *lab.Stream) bool {
 		return s.Source().Addr() == lab.Block.Addr() || s.Source().Addr() == lab.Twin(lab.Block.Addr())
 	}
 	for _, s := range streams {
 		if hasPassed(s) {
-			w.must(s.KeepAlive(time.Second))
-			await.True(t, "the former tenant's connection ends", func() bool { return s.Broken() != nil })
+			await.True(t, "the former tenant's connection is reset", func() bool { return errors.Is(s.Broken(), syscall.ECONNRESET) })
 		}
 	}
 	w.survive(slices.DeleteFunc(streams, hasPassed))

@@ -41,3 +41,29 @@ func (r *Reporter) MissingAtHolder(ctx context.Context, vip netip.Addr, open []c
 	}
 	return lacking
 }
+
+// endedTimeout is how long a holder remembers the connections that it has ended.
+const endedTimeout = time.Minute
+
+// EndedAtHolder returns this node's entries of the open connections that the VIP's holder has ended, because their address in
+// the VIP's block has passed to another tenant. It retries a failed request until endedTimeout has passed.
+func (r *Reporter) EndedAtHolder(ctx context.Context, vip netip.Addr) (open []conntrack.Entry) {
+	if _, hasBlock := r.Plan().Blocks[vip]; !hasBlock {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, endedTimeout)
+	defer cancel()
+	holder := r.clientWithTicket(vip)
+	defer holder.Close()
+	ended, err := holder.Ended(ctx)
+	for pause := firstRetry; err != nil && reconcile.Pause(ctx, pause); pause = min(2*pause, roundInterval) {
+		ended, err = holder.Ended(ctx)
+	}
+	if err == nil {
+		_, open, err = lookUpLocally(ended, (*conntrack.Entry).Open)
+	}
+	if err != nil {
+		r.Log.Debug("cannot learn which connections the holder has ended", "vip", vip, "error", err)
+	}
+	return open
+}

@@ -11,6 +11,7 @@
 //     It does not wait if the VIP has no route left.
 //   - No route gives the connection its VIP, and the holder has no conntrack entry for it. The holder is asked twice, because a
 //     new holder may still be fetching its entries. Once is enough if the pod has just lost a route.
+//   - The holder says that it has ended the connection, whose address in a block has passed to another tenant.
 //   - The route's namespaceSelector no longer matches the labels of the pod's namespace.
 //   - No route that may have given the connection its VIP has selected the pod for 20 s.
 //   - It is a TCP connection attempt (a "connect"), and an edit of the routes has given it another VIP or none. It is ended if it
@@ -62,6 +63,8 @@ type Config struct {
 	// MissingAtHolder returns those of the connections for which the VIP's holder has no entry. If the VIP has no holder, the
 	// call blocks for minutes.
 	MissingAtHolder func(ctx context.Context, vip netip.Addr, open []conntrack.Entry) []conntrack.Tuple
+	// EndedAtHolder returns the entries of the connections that the VIP's holder has ended. It may block for a minute.
+	EndedAtHolder func(ctx context.Context, vip netip.Addr) []conntrack.Entry
 	// Reapply asks for another apply, which ends with a sweep.
 	Reapply func()
 	// SavedPods are the node's pods in the view that the previous agent has saved. Their addresses may have other pods by now.
@@ -91,6 +94,8 @@ type Sweeper struct {
 	watched         watched                       // connections that would hang if the holder lost them; see pollHolders
 	mayHaveRevoked  bool                          // a route may have stopped allowing a namespace since the last sweep
 	missingAtHolder sync.Map                      // the tuples of connections that a holder lacks
+	endedAtHolder   sync.Map                      // the tuples of connections that a holder has ended, each with its VIP
+	askingForEnded  sync.Map                      // the VIPs for which AskForEnded is waiting
 }
 
 // batch has connections that the first sweep after due must handle.
@@ -157,7 +162,10 @@ func (s *Sweeper) Sweep(v View) error {
 			return err
 		}
 	}
-	if err := errors.Join(s.reset(resets, v), s.endStaleConnects(v), s.recoverConnections(), s.pollHolders(), s.handleMissingAtHolder(v)); err != nil {
+	if err := errors.Join(
+		s.reset(resets, v), s.endStaleConnects(v), s.recoverConnections(), s.pollHolders(),
+		s.handleMissingAtHolder(v), s.resetEndedAtHolder(v),
+	); err != nil {
 		return err
 	}
 	s.postpone(&s.staleConnects, unansweredConnects, answerWithin)

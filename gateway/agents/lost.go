@@ -53,9 +53,7 @@ func (p *Probe) Connections(from netip.Addr) (open []holderapi.Connection, err e
 			o := e.Original
 			isWanted := e.Open() && pods[o.Src] && held[p.env.Blocks.VIP(anchors.VIP(e.VIP()))]
 			if isWanted && len(open) < maxListed {
-				pod := netip.AddrPortFrom(o.Src, o.SrcPort)
-				partner := netip.AddrPortFrom(o.Dst, o.DstPort)
-				open = append(open, holderapi.Connection{Pod: pod, Partner: partner})
+				open = append(open, connectionOf(o))
 			}
 			return false // Dump need not keep the entry
 		})
@@ -127,6 +125,11 @@ func (p *Probe) Lacking(from netip.Addr, open []holderapi.Connection) (lacking [
 // isClosedTCP reports whether the connection is TCP, which has the Protocol 0 here, and its entry is closed.
 func isClosedTCP(c holderapi.Connection, e *conntrack.Entry) bool {
 	return c.Protocol == 0 && !e.Open()
+}
+
+// connectionOf returns the TCP connection with the tuple.
+func connectionOf(t conntrack.Tuple) holderapi.Connection {
+	return holderapi.Connection{Pod: netip.AddrPortFrom(t.Src, t.SrcPort), Partner: netip.AddrPortFrom(t.Dst, t.DstPort)}
 }
 
 func tupleOf(c holderapi.Connection) conntrack.Tuple {

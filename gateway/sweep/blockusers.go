@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
+	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
 // A connection keeps its address in a block when its route gets another one. It must end if that address passes to another
@@ -71,4 +72,26 @@ func (c *Change) passedToAnotherTenant(egressIP, pod netip.Addr) bool {
 		}
 	}
 	return len(users) > 0
+}
+
+// reportEvicted logs the connections whose address has passed to another tenant, and has the open TCP connections reset. A standby
+// does that too, because it may be the holder by the time that the agents ask.
+func (s *Sweeper) reportEvicted(evicted []conntrack.Entry) {
+	if len(evicted) == 0 {
+		return
+	}
+	var egressIPs []netip.Addr
+	openByVIP := map[netip.Addr][]conntrack.Tuple{}
+	for i := range evicted {
+		e := &evicted[i]
+		egressIPs = append(egressIPs, e.VIP())
+		if vip := s.change.After.Blocks.VIP(e.VIP()); e.Open() {
+			openByVIP[vip] = append(openByVIP[vip], e.Original)
+		}
+	}
+	s.log.Info("ended the connections of egress IPs that have passed to another tenant",
+		"addresses", cluster.SortedAddrs(egressIPs), "connections", len(evicted))
+	for vip, open := range openByVIP {
+		s.OnEvicted(vip, open)
+	}
 }

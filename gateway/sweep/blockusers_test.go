@@ -53,11 +53,11 @@ func addressesPass(t *testing.T) {
 		steps string
 		want  verdict
 	}{
-		"a new route takes it":           {"shop1 shop2 hour shop2,crm1", restart},
-		"two tenants swap":               {"shop1,crm2 shop2,crm1", restart},
-		"the new tenant's edit is first": {"shop1 shop1,crm1 shop2,crm1", restart},
-		"it was shared until then":       {"shop1,crm1 shop2,crm1 shop2,erp1", restart},
-		"the gateway was down":           {"saved:shop1 shop2,crm1", restart},
+		"a new route takes it":           {"shop1 shop2 hour shop2,crm1", evict},
+		"two tenants swap":               {"shop1,crm2 shop2,crm1", evict},
+		"the new tenant's edit is first": {"shop1 shop1,crm1 shop2,crm1", evict},
+		"it was shared until then":       {"shop1,crm1 shop2,crm1 shop2,erp1", evict},
+		"the gateway was down":           {"saved:shop1 shop2,crm1", evict},
 		"it was shared when saved":       {"saved:shop1,crm1 shop2,crm1", keep},
 		"no route has it":                {"shop1 shop2,crm3", keep},
 		"another tenant joins":           {"shop1 shop1,crm1", keep},

@@ -24,6 +24,7 @@ const (
 	deselect verdict = "deselect" // it stays, and a grace begins, because its route does not select its pod
 	end      verdict = "end"      // it is deleted, because its pod or VIP is gone, or its inbound caller is no longer allowed
 	restart  verdict = "restart"  // it is deleted, so that the rules judge the connection's next packet as a new one
+	evict    verdict = "evict"    // like restart, but TCP is reset, because its egress IP has passed to another tenant
 	orphan   verdict = "orphan"   // it is deleted because its route is, but it is remembered in case the route returns
 )
 
@@ -100,7 +101,7 @@ func (c *Change) verdictFunc() func(*conntrack.Entry) (verdict, uint16) {
 		case c.podGone(e.Pod()), c.hasRemovedVIP(e), c.callerRevoked(e, route):
 			return end, route
 		case outbound && c.passedToAnotherTenant(e.VIP(), e.Pod()):
-			return restart, route
+			return evict, route
 		case route != snat.RouteOf(e.Mark):
 			return renumber, route
 		case c.Search && outbound && isDeselected():

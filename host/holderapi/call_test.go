@@ -32,6 +32,10 @@ func (*echoNodes) Connections(netip.Addr) ([]Connection, error)   { return nil, 
 
 func (*echoNodes) Lacking(_ netip.Addr, open []Connection) ([]Connection, error) { return open, nil }
 
+func (*echoNodes) Ended(_, vip netip.Addr) ([]Connection, error) {
+	return []Connection{{Partner: netip.AddrPortFrom(vip, 443)}}, nil
+}
+
 func (n *echoNodes) Forget(_ netip.Addr, lost []Connection) error {
 	n.forgotten.Add(int64(len(lost)))
 	return nil
@@ -82,6 +86,9 @@ func TestOnlyTheNodeItselfMayListAndDeleteConnections(t *testing.T) {
 	if lacking, err := c.Lacking(t.Context(), lost); err != nil || len(lacking) != 1001 {
 		t.Errorf("%d connections are lacking: %v", len(lacking), err)
 	}
+	if ended, err := c.Ended(t.Context()); err != nil || len(ended) != 1 {
+		t.Errorf("%d connections have ended: %v", len(ended), err)
+	}
 	if err := c.Forget(t.Context(), lost); err != nil || nodes.forgotten.Load() != 1001 {
 		t.Errorf("%d connections are forgotten: %v", nodes.forgotten.Load(), err)
 	}
@@ -89,7 +96,8 @@ func TestOnlyTheNodeItselfMayListAndDeleteConnections(t *testing.T) {
 	c.http.Transport = &http.Transport{} // with a lower TTL, as after a hop
 	_, listing := c.Connections(t.Context())
 	_, asking := c.Lacking(t.Context(), lost)
-	for _, err := range []error{listing, asking, c.Forget(t.Context(), lost)} {
+	_, fetching := c.Ended(t.Context())
+	for _, err := range []error{listing, asking, fetching, c.Forget(t.Context(), lost)} {
 		if !strings.Contains(fmt.Sprint(err), "TTL of 255") {
 			t.Errorf("a forwarded request gives %v", err)
 		}

@@ -28,6 +28,8 @@ type Connection struct {
 
 type connectionList struct {
 	Connections []Connection `json:"connections"`
+	// Ended is set only in the response to a request for lackingPath that lists no connection.
+	Ended []Connection `json:"ended,omitempty"`
 }
 
 // Connections returns the open TCP connections that the holder has for this node's pods.
@@ -40,7 +42,7 @@ func (c *Client) Connections(ctx context.Context) ([]Connection, error) {
 // Forget makes the holder delete its conntrack entries for connections that this node no longer has.
 func (c *Client) Forget(ctx context.Context, lost []Connection) error {
 	for some := range slices.Chunk(lost, connectionsPerRequest) {
-		if err := c.call(ctx, http.MethodDelete, connectionsPath, connectionList{some}, &struct{}{}); err != nil {
+		if err := c.call(ctx, http.MethodDelete, connectionsPath, connectionList{Connections: some}, &struct{}{}); err != nil {
 			return err
 		}
 	}
@@ -51,7 +53,7 @@ func (c *Client) Forget(ctx context.Context, lost []Connection) error {
 func (c *Client) Lacking(ctx context.Context, open []Connection) (lacking []Connection, err error) {
 	for some := range slices.Chunk(open, connectionsPerRequest) {
 		var list connectionList
-		if err := c.call(ctx, http.MethodPost, lackingPath, connectionList{some}, &list); err != nil {
+		if err := c.call(ctx, http.MethodPost, lackingPath, connectionList{Connections: some}, &list); err != nil {
 			return nil, err
 		}
 		lacking = append(lacking, list.Connections...)
@@ -59,17 +61,31 @@ func (c *Client) Lacking(ctx context.Context, open []Connection) (lacking []Conn
 	return lacking, nil
 }
 
-func (s *Server) findLacking(w http.ResponseWriter, r *http.Request, from netip.Addr) {
+// Ended returns this node's TCP connections that the holder has ended, and that the node must reset. A holder that does not know
+// the question returns none.
+func (c *Client) Ended(ctx context.Context) ([]Connection, error) {
+	var list connectionList
+	err := c.call(ctx, http.MethodPost, lackingPath, connectionList{}, &list)
+	return list.Ended, err
+}
+
+func (s *Server) findLacking(w http.ResponseWriter, r *http.Request, from, vip netip.Addr) {
 	var open connectionList
-	if readBody(w, r, &open) {
-		lacking, err := s.Nodes.Lacking(from, open.Connections)
-		writeResult(w, connectionList{lacking}, err)
+	if !readBody(w, r, &open) {
+		return
 	}
+	if len(open.Connections) == 0 {
+		ended, err := s.Nodes.Ended(from, vip)
+		writeResult(w, connectionList{Ended: ended}, err)
+		return
+	}
+	lacking, err := s.Nodes.Lacking(from, open.Connections)
+	writeResult(w, connectionList{Connections: lacking}, err)
 }
 
 func (s *Server) listConnections(w http.ResponseWriter, _ *http.Request, from netip.Addr) {
 	open, err := s.Nodes.Connections(from)
-	writeResult(w, connectionList{open}, err)
+	writeResult(w, connectionList{Connections: open}, err)
 }
 
 func (s *Server) forgetConnections(w http.ResponseWriter, r *http.Request, from netip.Addr) {

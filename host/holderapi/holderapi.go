@@ -103,7 +103,8 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	mux.HandleFunc("GET "+path+"/{vip}", s.relayed(s.limited(s.serveOrRelay)))
 	mux.HandleFunc("PUT "+helloPath, s.limited(s.handleHello))
 	mux.HandleFunc("GET "+connectionsPath, s.onlyNodes(at.Addr(), s.listConnections))
-	mux.HandleFunc("POST "+lackingPath, s.onlyNodes(at.Addr(), s.findLacking))
+	findLacking := func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.findLacking(w, r, from, vip) }
+	mux.HandleFunc("POST "+lackingPath, s.onlyNodes(at.Addr(), findLacking))
 	mux.HandleFunc("DELETE "+connectionsPath, s.onlyNodes(at.Addr(), s.forgetConnections))
 	mux.HandleFunc("PUT "+podsPath, s.limited(s.handleNewPod))
 	server := &http.Server{
