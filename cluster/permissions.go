@@ -40,3 +40,22 @@ func (p Permissions) Excludes(route string, o Owner) bool {
 	labels, hasNamespace := p.labels[o.namespace]
 	return hasRoute && hasNamespace && !compile(selector).matches(labels)
 }
+
+// SelectorOf returns a route's namespaceSelector.
+func (p Permissions) SelectorOf(route string) Selector { return p.selectors[route] }
+
+// SameNamespaces reports whether two selectors permit the same namespaces. Different selectors that both match none do not.
+func (p Permissions) SameNamespaces(a, b Selector) bool {
+	if reflect.DeepEqual(a, b) {
+		return true
+	}
+	first, second, permitsAny := compile(a), compile(b), false
+	for _, labels := range p.labels {
+		permits := first.matches(labels)
+		if permits != second.matches(labels) {
+			return false
+		}
+		permitsAny = permitsAny || permits
+	}
+	return permitsAny
+}

@@ -18,29 +18,31 @@ import (
 //   - A route with the address permits the namespace, so its tenant may be the same.
 //   - The namespace is unknown.
 //   - The pod's route has left an address that it shared. The other routes have not just got it.
+//   - A route joins or replaces one with the same namespaces, as in a rename. It has had the address for as long as that one.
 
 // newUserFor is how long a route counts as having just got an address. One change of several routes arrives in any order, so the
 // new tenant's edit may precede the former tenant's.
 const newUserFor = time.Minute
 
-// blockUsers has the routes that use each address of a block, by name, and when each got the address. An address without a route
-// keeps its last ones, so that a route which is deleted and returns is no new user.
-type blockUsers map[netip.Addr]map[string]time.Time
+// blockUsers has the routes that use each address of a block, by name. An address without a route keeps its last ones, so that a
+// route which is deleted and returns is no new user.
+type blockUsers map[netip.Addr]map[string]blockUser
 
-// next returns the users after a change of the routes. If u is nil, the earlier users are unknown, so none counts as new.
-func (u blockUsers) next(routes []cluster.PlannedRoute, now time.Time) blockUsers {
+type blockUser struct {
+	since      time.Time // when the route's tenant got the address
+	namespaces cluster.Selector
+}
+
+// next returns the users after a change of the routes.
+func (u blockUsers) next(routes []cluster.PlannedRoute, permissions cluster.Permissions, now time.Time) blockUsers {
 	present := blockUsers{}
 	for i := range routes {
 		name := routes[i].Name
 		for _, addr := range routes[i].Sources {
-			since, wasUser := u[addr][name]
-			if !wasUser && u != nil {
-				since = now
-			}
 			if present[addr] == nil {
-				present[addr] = map[string]time.Time{}
+				present[addr] = map[string]blockUser{}
 			}
-			present[addr][name] = since
+			present[addr][name] = blockUser{u.since(addr, name, permissions, now), permissions.SelectorOf(name)}
 		}
 	}
 	if u == nil {
@@ -48,6 +50,20 @@ func (u blockUsers) next(routes []cluster.PlannedRoute, now time.Time) blockUser
 	}
 	maps.Copy(u, present)
 	return u
+}
+
+// since returns when a route's tenant got an address. If u is nil, the earlier users are unknown, so none counts as new.
+func (u blockUsers) since(addr netip.Addr, route string, permissions cluster.Permissions, now time.Time) time.Time {
+	if user, wasUser := u[addr][route]; wasUser || u == nil {
+		return user.since
+	}
+	earliest := now
+	for _, user := range u[addr] {
+		if user.since.Before(earliest) && permissions.SameNamespaces(user.namespaces, permissions.SelectorOf(route)) {
+			earliest = user.since
+		}
+	}
+	return earliest
 }
 
 // savedBlockUsers returns the users in the routes of a saved view, or nil if there is no such view.
@@ -59,14 +75,15 @@ func savedBlockUsers(saved []cluster.Route) blockUsers {
 	for i := range saved {
 		routes[i] = cluster.PlannedRoute{Name: saved[i].Name, Sources: saved[i].Sources}
 	}
-	return blockUsers(nil).next(routes, time.Time{})
+	permissions, _ := cluster.Permissions{}.Next(cluster.Snapshot{Routes: saved})
+	return blockUsers(nil).next(routes, permissions, time.Time{})
 }
 
 // passedToAnotherTenant reports whether a pod's egress IP has just passed to routes that all exclude the pod's namespace.
 func (c *Change) passedToAnotherTenant(egressIP, pod netip.Addr) bool {
 	users := c.blockUsers[egressIP]
-	for route, since := range users {
-		isNewUser := c.Now.Sub(since) < newUserFor
+	for route, user := range users {
+		isNewUser := c.Now.Sub(user.since) < newUserFor
 		if !isNewUser || !c.Permissions.Excludes(route, c.Owners[pod]) {
 			return false
 		}

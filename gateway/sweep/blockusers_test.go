@@ -15,14 +15,17 @@ import (
 )
 
 // tenantsView has the routes of a word such as "shop2,crm1", each with that address of the block. The route "shop" selects the
-// pod, "all" permits every namespace, and any other route permits only the namespace of its name.
+// pod, "all" permits every namespace, and any other route permits only the namespace of its name. "crm-new" permits that of "crm"
+// by the same selector, and "crm-alt" by another.
 func tenantsView(word string, pod, vip netip.Addr) (cluster.Snapshot, cluster.Plan) {
 	snap := cluster.Snapshot{
-		Nodes:      []cluster.Node{{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}},
-		Namespaces: []cluster.Namespace{{Name: "shop", Labels: map[string]string{"tenant": "shop"}}},
+		Nodes: []cluster.Node{{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}},
 		Pods: []cluster.Pod{
 			{Namespace: "shop", Name: "web", Node: "n1", Addrs: []netip.Addr{pod}, Annotation: "shop", Annotated: true},
 		},
+	}
+	for _, name := range []string{"shop", "crm", "erp"} {
+		snap.Namespaces = append(snap.Namespaces, cluster.Namespace{Name: name, Labels: map[string]string{"tenant": name, "team": name}})
 	}
 	for route := range strings.SplitSeq(word, ",") {
 		name, number := route[:len(route)-1], route[len(route)-1:]
@@ -30,8 +33,10 @@ func tenantsView(word string, pod, vip netip.Addr) (cluster.Snapshot, cluster.Pl
 			Name: name, VIPs: []netip.Addr{netip.MustParseAddr("198.19.0." + number)},
 			Destinations: []cluster.Destination{{CIDR: netip.MustParsePrefix("203.0.113.0/24")}},
 		}
-		if name != "all" {
-			r.NamespaceSelector.MatchLabels = map[string]string{"tenant": name}
+		if tenant, variant, _ := strings.Cut(name, "-"); variant == "alt" {
+			r.NamespaceSelector.MatchLabels = map[string]string{"team": tenant}
+		} else if name != "all" {
+			r.NamespaceSelector.MatchLabels = map[string]string{"tenant": tenant}
 		}
 		snap.Routes = append(snap.Routes, r)
 	}
@@ -66,6 +71,13 @@ func addressesPass(t *testing.T) {
 		"it leaves a shared address":     {"shop1 shop1,crm1 hour shop2,crm1", keep},
 		"it was shared at the start":     {"shop1,crm1 shop2,crm1", keep},
 		"the start is after the edit":    {"shop2,crm1", keep},
+		"the other sharer is renamed":    {"shop1,crm1 shop2,crm1 shop2,crm1,crm-new1 shop2,crm-new1", keep},
+		"it is renamed in one step":      {"shop1,crm1 shop2,crm1 shop2,crm-new1", keep},
+		"it is renamed after a pause":    {"shop1,crm1 shop2,crm1 shop2 shop2,crm-new1", keep},
+		"it is renamed while down":       {"saved:shop2,crm1 shop2,crm-new1", keep},
+		"its selector is reworded too":   {"shop1,crm1 shop2,crm1 shop2,crm-alt1", keep},
+		"the new tenant is renamed":      {"shop1 shop1,crm1 shop2,crm-new1", evict},
+		"tenants without namespaces":     {"shop1,old1 shop2,old1 shop2,next1", evict},
 		"the other sharer returns":       {"shop1,crm1 shop2,crm1 shop2 shop2,crm1", keep},
 	} {
 		s, got := newSweeper(51, []netip.Addr{vip}), keep
