@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport/sallyport/internal/inet"
 	"github.com/sallyport/sallyport/internal/netfilter"
 )
 
@@ -110,6 +111,55 @@ func TestWhichHostsInABlockAreHeld(t *testing.T) {
 		}
 		if want := map[bool][]HoldKind{true: {HoldInBlock, HoldUnknownInBlock}}[c.held]; !slices.Equal(kinds, want) {
 			t.Errorf("%s: the holds are %v, want %v", name, kinds, want)
+		}
+	}
+}
+
+func TestOtherPodsAreHeldFromAHostInABlock(t *testing.T) {
+	vip, host, pod := netip.MustParseAddr("192.0.2.10"), netip.MustParseAddr("192.0.2.150"), netip.MustParseAddr("10.244.1.10")
+	only := netip.PrefixFrom(host, 32)
+	mistyped := func(s *Snapshot) { s.Pods[0].Annotated, s.Pods[0].Annotation = true, "missing" }
+	exclusive := func(s *Snapshot) { s.Routes[0].Exclusive = true }
+	noRoute := func(s *Snapshot) { s.Routes = nil }
+	narrow := func(s *Snapshot) { s.Routes[0].Destinations[0].CIDR = only }
+	excepted := func(s *Snapshot) { s.Routes[0].Destinations[0].Except = []netip.Prefix{only} }
+	implied := func(s *Snapshot) { s.Routes[0].Destinations[0].CIDR = netip.MustParsePrefix("::/0") }
+	node := func(s *Snapshot) { s.Nodes = append(s.Nodes, Node{Name: "n2", Addrs: []netip.Addr{host}}) }
+	type edits = []func(*Snapshot)
+	for name, c := range map[string]struct {
+		edits edits
+		held  bool
+	}{
+		"a pod without a route":         {nil, false},
+		"a mistyped annotation":         {edits{mistyped}, true},
+		"a mistyped one, with no route": {edits{mistyped, noRoute}, true},
+		"a mistyped one, to a node":     {edits{mistyped, node}, false},
+		"an exclusive route":            {edits{exclusive}, true},
+		"a narrow exclusive route":      {edits{exclusive, narrow}, true},
+		"its exception":                 {edits{exclusive, excepted}, false},
+		"its implied destination":       {edits{exclusive, implied}, false},
+		"an exclusive route, to a node": {edits{exclusive, node}, false},
+	} {
+		everything := []Destination{{CIDR: netip.MustParsePrefix("0.0.0.0/0")}}
+		s := Snapshot{
+			Nodes:      []Node{{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}},
+			Namespaces: []Namespace{{Name: "shop"}},
+			Pods:       []Pod{{Namespace: "shop", Name: "web", Node: "n1", Addrs: []netip.Addr{pod}}},
+			Routes:     []Route{{Name: "all", VIPs: []netip.Addr{vip}, Destinations: everything}},
+		}
+		for _, edit := range c.edits {
+			edit(&s)
+		}
+		s = s.WithBlocks(Blocks{vip: netip.MustParsePrefix("192.0.2.128/27")})
+		plan, found := Build(s, nil)
+		view := NodeView{Snapshot: s, Plan: plan.Of(inet.IPv4), PlanProblems: found}
+		view.PodRanges.Known = []netip.Addr{pod}
+		held := slices.ContainsFunc(view.Holds(), func(h Hold) bool {
+			to := netfilter.Cover(h.To.DefaultTargets, h.To.Except...)
+			return slices.Contains(h.From.Pods, pod) && slices.ContainsFunc(to, only.Overlaps)
+		})
+		if held != c.held {
+			t.Errorf("%s: held is %t", name, held)
 		}
 	}
 }

@@ -27,8 +27,10 @@ const (
 	HoldRouteless HoldKind = "routeless"  // the pod's destinations are not known: see routeless.go
 	HoldInPool    HoldKind = "wide"       // the pod's route has the destination, but cannot steer it: see podpool.go
 
-	HoldInBlock        HoldKind = "in-block"         // the pod's route has the destination, which lies in a block of egress IPs
-	HoldUnknownInBlock HoldKind = "unknown-in-block" // like HoldUnknown, for such a destination
+	HoldInBlock          HoldKind = "in-block"           // the pod's route has the destination, which lies in a block of egress IPs
+	HoldUnknownInBlock   HoldKind = "unknown-in-block"   // like HoldUnknown, for such a destination
+	HoldExclusiveInBlock HoldKind = "exclusive-in-block" // like HoldExclusive, for such a destination
+	HoldRoutelessInBlock HoldKind = "routeless-in-block" // like HoldRouteless, for such a destination
 )
 
 // Hold is traffic that a node holds back, unless a route steers it.
@@ -68,7 +70,9 @@ func (h Hold) StandsForARoute() bool {
 }
 
 // InBlocks reports whether the hold's destinations lie in blocks of egress IPs, which Plan.Excluded contains.
-func (h Hold) InBlocks() bool { return h.Kind == HoldInBlock || h.Kind == HoldUnknownInBlock }
+func (h Hold) InBlocks() bool {
+	return slices.Contains([]HoldKind{HoldInBlock, HoldUnknownInBlock, HoldExclusiveInBlock, HoldRoutelessInBlock}, h.Kind)
+}
 
 // NodeView is what decides one node's holds in one address family.
 type NodeView struct {
@@ -101,7 +105,7 @@ func (n NodeView) Holds() []Hold {
 	if !routeless.empty() {
 		holds = append(holds, Hold{Kind: HoldRouteless, From: routeless, To: n.outsideCluster(), SparesDNSAndAPI: true})
 	}
-	holds = slices.Concat(holds, n.holdsInBlocks(unknown), n.holdsInPool(unknown, routeless))
+	holds = slices.Concat(holds, n.holdsInBlocks(unknown, everyPod, routeless), n.holdsInPool(unknown, routeless))
 	return slices.DeleteFunc(holds, func(h Hold) bool {
 		return h.From.empty() || len(h.To.Sources)+len(h.To.DefaultTargets) == 0
 	})
@@ -109,9 +113,10 @@ func (n NodeView) Holds() []Hold {
 
 // holdsInBlocks returns the holds on packets to other hosts inside a block, which no route can steer. They spare the addresses
 // that are the cluster's own for another reason.
-func (n NodeView) holdsInBlocks(unknown Senders) []Hold {
+func (n NodeView) holdsInBlocks(unknown, everyPod, routeless Senders) []Hold {
 	reachesIntoBlock := func(r *PlannedRoute) bool { return !r.FailOpen && len(r.InBlocks) > 0 }
-	if !slices.ContainsFunc(n.Plan.Routes, func(r PlannedRoute) bool { return reachesIntoBlock(&r) }) {
+	routeReachesIntoBlock := func(r PlannedRoute) bool { return reachesIntoBlock(&r) }
+	if len(n.Plan.Blocks) == 0 || (routeless.empty() && !slices.ContainsFunc(n.Plan.Routes, routeReachesIntoBlock)) {
 		return nil
 	}
 	plan := Plan{Pods: n.Plan.Pods, Routes: slices.Clone(n.Plan.Routes)}
@@ -123,7 +128,16 @@ func (n NodeView) holdsInBlocks(unknown Senders) []Hold {
 	plan.Excluded = filter(own, func(p *netip.Prefix) bool { return slices.ContainsFunc(blocks, p.Overlaps) })
 	selected := holdOnOwnPods(HoldInBlock, plan, reachesIntoBlock)
 	selected.Reject = true
-	return []Hold{selected, {Kind: HoldUnknownInBlock, From: unknown, To: destinationsOf(plan, reachesIntoBlock)}}
+	wholeBlocks := netfilter.Classifier{Except: plan.Excluded}
+	for _, block := range slices.SortedFunc(slices.Values(blocks), netip.Prefix.Compare) {
+		wholeBlocks.DefaultTargets = append(wholeBlocks.DefaultTargets, netfilter.Target{CIDR: block, Value: Matched})
+	}
+	return []Hold{
+		selected,
+		{Kind: HoldUnknownInBlock, From: unknown, To: destinationsOf(plan, reachesIntoBlock)},
+		{Kind: HoldExclusiveInBlock, From: everyPod, To: exclusiveDestinations(plan)},
+		{Kind: HoldRoutelessInBlock, From: routeless, To: wholeBlocks, SparesDNSAndAPI: true},
+	}
 }
 
 // holdsInPool returns the holds on masqueraded packets into the pod pool, which the other holds leave out.
@@ -158,8 +172,7 @@ func (n NodeView) holdsInPool(unknown, routeless Senders) []Hold {
 
 // ownRangesBesideBlocks returns the cluster's own CIDRs with the internal ones. The blocks do not count as internal.
 func (n NodeView) ownRangesBesideBlocks(internal []netip.Prefix) []netip.Prefix {
-	internal = filter(internal, func(p *netip.Prefix) bool { return *p != n.Plan.Blocks[n.Plan.Blocks.VIP(p.Addr())] })
-	return reservedRanges(nodesOf(n.Nodes, new(problems)), n.Plan.VIPs, nil, internal).prefixes()
+	return reservedRanges(nodesOf(n.Nodes, new(problems)), n.Plan.VIPs, nil, n.Plan.Blocks.removeFrom(internal)).prefixes()
 }
 
 // holdOnOwnPods returns a hold on the packets from some routes' pods to these routes' destinations.

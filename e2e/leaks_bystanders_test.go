@@ -264,23 +264,34 @@ func TestBlockLeavesItsNeighboursReachable(t *testing.T) {
 	}
 	everything := routeToEverything(w.lastOfBlock(theVIP), w.lastOfBlock(theVIP6))
 	w.must(w.Manifests.WriteRoute("payments", everything))
-	held := func() uint64 { return w.dropped(lab.Agent, 1)[steer.InBlock].Packets }
-	for _, addr := range []netip.Addr{server.Addr(), lab.Twin(server.Addr())} {
-		before := held()
-		await.True(t, "a host that the route covers is blocked", func() bool {
-			c, err := w.Dial(selected(1), netip.AddrPortFrom(addr, bystanderPort), time.Second)
-			if err == nil {
-				_ = c.Close()
-			}
-			return err != nil && held() > before
-		})
+	isBlocked := func(pod, counter string) {
+		t.Helper()
+		held := func() uint64 { return w.dropped(lab.Agent, 1)[counter].Packets }
+		for _, addr := range []netip.Addr{server.Addr(), lab.Twin(server.Addr())} {
+			before := held()
+			await.True(t, "the host is blocked for "+pod, func() bool {
+				c, err := w.Dial(pod, netip.AddrPortFrom(addr, bystanderPort), time.Second)
+				if err == nil {
+					_ = c.Close()
+				}
+				return err != nil && held() > before
+			})
+		}
 	}
+	isBlocked(selected(1), steer.InBlock)
 	_, err = w.AddPod(lab.PodSpec{Name: "without-route", Node: 1})
 	w.must(err)
 	w.connectsInBothFamilies("without-route", server.Addr())
+	_, err = w.AddPod(lab.PodSpec{Name: "mistyped", Node: 1, Annotations: map[string]string{"sallyport.dev/egress-routes": "paymnts"}})
+	w.must(err)
+	isBlocked("mistyped", steer.NoRoute)
+	everything = strings.Replace(everything, "{", "{exclusive: true, ", 1)
+	w.must(w.Manifests.WriteRoute("payments", everything))
+	isBlocked("without-route", steer.NotSelected)
 	w.must(w.Manifests.WriteRoute("payments", strings.NewReplacer(
 		"0.0.0.0/0", fmt.Sprintf("0.0.0.0/0, except: [%s/32]", server.Addr()),
 		`"::/0"`, fmt.Sprintf(`"::/0", except: ["%s/128"]`, lab.Twin(server.Addr())),
 	).Replace(everything)))
 	w.connectsInBothFamilies(selected(1), server.Addr())
+	w.connectsInBothFamilies("without-route", server.Addr())
 }

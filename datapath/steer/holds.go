@@ -37,8 +37,10 @@ var counterOf = map[cluster.HoldKind]string{
 	cluster.HoldRouteless: NoRoute,
 	cluster.HoldInPool:    InPodPool,
 
-	cluster.HoldInBlock:        InBlock,
-	cluster.HoldUnknownInBlock: UnknownPod,
+	cluster.HoldInBlock:          InBlock,
+	cluster.HoldUnknownInBlock:   UnknownPod,
+	cluster.HoldExclusiveInBlock: NotSelected,
+	cluster.HoldRoutelessInBlock: NoRoute,
 }
 
 // KnownPodSet has the addresses of the node's pods that the agent knows.
@@ -90,7 +92,7 @@ func (b *builder) addVerdict(t *nf.Table, h cluster.Hold) {
 	}
 	var rules []nf.Rule
 	switch h.Kind {
-	case cluster.HoldExclusive: // the node's largest namespaces each get a counter of their own
+	case cluster.HoldExclusive, cluster.HoldExclusiveInBlock: // the node's largest namespaces each get a counter of their own
 		for _, pods := range b.Pods.CountedNamespaces {
 			set := "pods-of-" + pods.Namespace
 			t.Sets = append(t.Sets, nf.Set{Name: set, Addrs: pods.Addrs})
