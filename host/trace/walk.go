@@ -247,6 +247,8 @@ func (w *walk) selection() bool {
 		found := fmt.Sprintf("EgressRoute %s does not allow namespace %s", c.Route, w.Question.Namespace)
 		w.beginStep("access", w.Agent.Node).add(Wrong, found,
 			"a route that allows the namespace", "remove the route from the annotation; "+otherRouteAdvice)
+	case len(selecting) > 0 && selecting[0].Block.IsValid():
+		w.hostInBlock(selecting)
 	case len(selecting) > 0 && selecting[0].Excluded(): // the destination is one of the cluster's own addresses
 		w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", selecting[0].Route, selecting[0].SelectedBy)
 		found := fmt.Sprintf("EgressRoute %s: %s", selecting[0].Route, selecting[0].WhyNoMatch)
@@ -269,6 +271,18 @@ func (w *walk) selection() bool {
 			"a route that selects the pod", otherRouteAdvice)
 	}
 	return false
+}
+
+// hostInBlock ends the walk of a packet to a host inside a block of egress IPs. selecting has the pod's routes.
+func (w *walk) hostInBlock(selecting []cluster.RouteVerdict) {
+	c, outcome, fix := selecting[0], "it does not get the VIP", "narrow the block, so that a route can match the host"
+	if i := slices.IndexFunc(selecting, func(c cluster.RouteVerdict) bool { return c.Rejects }); i >= 0 {
+		c, outcome = selecting[i], "the node rejects the connection"
+		fix += "; or add the host to the route's except, to reach it with the node's IP"
+	}
+	w.beginStep("selection", w.Agent.Node).ok("EgressRoute %s selects the pod by %s", c.Route, c.SelectedBy)
+	found := fmt.Sprintf("EgressRoute %s: %s, so %s", c.Route, c.WhyNoMatch, outcome)
+	w.beginStep("destination", w.Agent.Node).add(Wrong, found, "an address outside the block", fix)
 }
 
 // rank orders routes by how likely they were meant for the packet: 0 matches it, 1 does not exist, 2 has other destinations.

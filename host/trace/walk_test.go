@@ -370,6 +370,42 @@ func TestNoAdviceAddsAnAddressThatNoRouteCanMatch(t *testing.T) {
 	}
 }
 
+func TestAHostInABlockIsExplained(t *testing.T) {
+	host := netip.MustParsePrefix("192.0.2.150/32")
+	const rejects, passes = "so the node rejects the connection", "so it does not get the VIP"
+	for name, c := range map[string]struct {
+		edit func(*cluster.Snapshot)
+		says []string
+	}{
+		"covered":  {func(*cluster.Snapshot) {}, []string{"block 192.0.2.128/27", rejects, "except"}},
+		"excepted": {func(s *cluster.Snapshot) { s.Routes[1].Destinations[0].Except = []netip.Prefix{host} }, []string{passes}},
+		"open":     {func(s *cluster.Snapshot) { s.Routes[1].FailOpen = true }, []string{"block 192.0.2.128/27", passes}},
+		"a node": {
+			func(s *cluster.Snapshot) { s.Nodes = []cluster.Node{{Name: "n9", Addrs: []netip.Addr{host.Addr()}}} },
+			[]string{"an address of Node n9"},
+		},
+	} {
+		route := func(name, cidr string) cluster.Route {
+			destinations := []cluster.Destination{{CIDR: netip.MustParsePrefix(cidr)}}
+			return cluster.Route{Name: name, VIPs: []netip.Addr{vip}, Destinations: destinations}
+		}
+		view := cluster.Snapshot{
+			Routes: []cluster.Route{route("a", "203.0.113.0/24"), route("b", "0.0.0.0/0")}, Namespaces: []cluster.Namespace{{Name: "shop"}},
+		}
+		c.edit(&view)
+		view = view.WithBlocks(cluster.Blocks{vip: netip.MustParsePrefix("192.0.2.128/27")})
+		pod := cluster.Pod{Namespace: "shop", Annotated: true, Annotation: "a,b"}
+		f := wellFacts()
+		f.Question.Packet.Dst = host.Addr()
+		unselected(&f, cluster.Verdicts(view, &pod, f.Question.Packet)...)
+		for _, want := range c.says {
+			if said := fmt.Sprint(Walk(f).Steps); !strings.Contains(said, want) {
+				t.Errorf("%s: nothing says %q: %s", name, want, said)
+			}
+		}
+	}
+}
+
 func TestARejectedFamilyIsExplained(t *testing.T) {
 	f := wellFacts()
 	f.Question.Packet.Dst = netip.MustParseAddr("2001:db8:7::5")
