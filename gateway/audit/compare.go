@@ -32,8 +32,8 @@ func (b *Tracker) Compare(out []Record, present []Observation, first bool, at ti
 		inDump[s.Key] = true
 		e, known := b.tracked[s.Key]
 		if known && e.id == s.ID {
-			if e.local && !s.Local { // the event of its answer was lost
-				e.local = false
+			if missedAnswer := (e.local && !s.Local) || (s.Replied && !e.replied); missedAnswer {
+				e.local, e.replied = e.local && s.Local, e.replied || s.Replied
 				b.tracked[s.Key] = e
 			}
 			continue

@@ -50,7 +50,7 @@ func (b *Tracker) leave(out []Record, k Key, e entry, at time.Time, d *Directory
 	switch {
 	case e.written || !b.auditsEntry(&e, d):
 	case e.local && e.closed == 0:
-		out = b.appendEnd(out, &Observation{Key: k, Replied: e.replied}, &e, at, d, Moved)
+		out = b.appendEnd(out, &Observation{Key: k}, &e, at, d, Moved)
 		e.written = true
 		e.moved = true
 	case !e.listed:

@@ -206,7 +206,7 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 		"ended when nobody was known to hold, and another did": {Tracker{}, []step{
 			holder("a"), see(sight(Began, 9)), adrift, see(sight(Gone, 9, expired)), holder("b")}, nil},
 		"ended when nobody was known to hold, unanswered, and another did": {Tracker{}, []step{
-			holder("a"), see(sight(Began, 9)), adrift, see(sight(Gone, 9, expired, silent)), holder("b")},
+			holder("a"), see(sight(Began, 9, silent)), adrift, see(sight(Gone, 9, expired, silent)), holder("b")},
 			[]string{"end web 9 1-3 moved taken over unanswered"}},
 		"ended when nobody was known to hold, and nobody else did": {Tracker{}, []step{
 			holder("a"), see(sight(Began, 9)), adrift, see(sight(Gone, 9, expired)), holder("a")},
@@ -228,9 +228,9 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 		"all but the end was lost": {Tracker{}, []step{holder("a"), see(sight(Gone, 9, over, expired))},
 			[]string{"end web 9 ?-1 fin taken over"}},
 		"the end was lost": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), compare(), see(sight(Began, 9, later))},
-			[]string{"end web 9 1-2 unobserved unanswered"}},
+			[]string{"end web 9 1-2 unobserved"}},
 		"the end was lost, and another began": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), see(sight(Began, 9, later)), see(sight(Gone, 9, later, expired))},
-			[]string{"end web 9 1-2 unobserved unanswered", "end web 9 2-3 timeout"}},
+			[]string{"end web 9 1-2 unobserved", "end web 9 2-3 timeout"}},
 		"found in the table": {Tracker{}, []step{holder("a"), compare(sight(Present, 9)), see(sight(Gone, 9, expired))},
 			[]string{"end web 9 ?-2 timeout taken over"}},
 		"found in the table before its event": {Tracker{}, []step{holder("a"), compare(sight(Present, 9)), see(sight(Began, 9)), see(sight(Gone, 9, expired))},
@@ -238,7 +238,13 @@ func TestEveryConnectionIsWrittenOnce(t *testing.T) {
 		"found closed": {Tracker{}, []step{holder("a"), compare(sight(Present, 9, over)), see(sight(Gone, 9, over, expired))},
 			[]string{"end web 9 ?-1 fin taken over"}},
 		"the gateway stops and nobody takes over": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), see(sight(Began, 8)), {stop: true}},
-			[]string{"end web 9 1-3 stopped unanswered", "end web 8 2-3 stopped unanswered"}},
+			[]string{"end web 9 1-3 stopped", "end web 8 2-3 stopped"}},
+		"the gateway stops, and one has had an answer": {Tracker{}, []step{
+			holder("a"), see(sight(Began, 9, silent)), see(sight(Began, 8, silent)), see(sight(Answered, 8)), {stop: true}},
+			[]string{"end web 9 1-4 stopped unanswered", "end web 8 2-4 stopped"}},
+		"the gateway stops, and only a dump has shown the answer": {Tracker{}, []step{
+			holder("a"), see(sight(Began, 9, silent)), compare(sight(Present, 9)), {stop: true}},
+			[]string{"end web 9 1-3 stopped"}},
 		"the gateway stops, the heir has them": {Tracker{}, []step{holder("a"), see(sight(Began, 9)), holder("b"), {stop: true}},
 			[]string{"start web 9 1-1  taken over"}},
 		"the gateway stops before the counters are known": {Tracker{KernelCounts: true}, []step{
