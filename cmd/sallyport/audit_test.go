@@ -247,7 +247,7 @@ func TestAuditDoesNotDenyTheConnectionsOfAnUnauditedRoute(t *testing.T) {
 		{"03:59:30Z", "audit was off for route shop", 2}, // too young for a start record
 		{"05:00:00Z --port 8", "audit was off for route shop", 2},
 		{"05:00:00Z --route shop", "audit was off for route shop", 2},
-		{"05:00:00Z --vip 198.19.0.1", "audit was off for route shop", 2},
+		{"05:00:00Z --vip 198.19.0.1", "audit was off for route shop\n", 2},
 		{"05:00:00Z --route crm", "No such connection", 1},
 		{"05:00:00Z --vip 198.19.0.2", "No such connection", 1},
 		{"05:00:00Z --port 9", "route erp", 0},

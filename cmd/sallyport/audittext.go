@@ -173,18 +173,23 @@ func printGaps(w io.Writer, a auditCoverage) {
 		if len(gaps) > 0 {
 			printWrapped(w, "%s", heading)
 		}
+		printed := map[string]bool{} // a route with several VIPs has the same gap for each
 		for _, g := range gaps {
 			why := "no log that was read names a holder"
 			switch {
 			case g.Unaudited != "":
-				why = fmt.Sprintf("audit was off for %s at %s", g.Unaudited, g.VIP)
+				why = "audit was off for " + g.Unaudited // g.VIP need not be the route's egress IP
 			case g.Cause != "":
 				why = fmt.Sprintf("%s held %s, and lost records: %s", g.Gateway, g.VIP, g.Cause)
 			case g.Gateway != "":
 				why = fmt.Sprintf("%s held %s, and its log of that time was not read or is gone", g.Gateway, g.VIP)
 			}
 			// formatTime drops fractions of a second, so round the gap's end up.
-			printWrapped(w, "  %s to %s: %s", formatTime(g.From), formatTime(g.To.Add(time.Second-1)), why)
+			line := fmt.Sprintf("%s to %s: %s", formatTime(g.From), formatTime(g.To.Add(time.Second-1)), why)
+			if !printed[line] {
+				printWrapped(w, "  %s", line)
+			}
+			printed[line] = true
 		}
 	}
 	list("The answer is incomplete. Connections that ended in these gaps may be missing:", a.Gaps)
