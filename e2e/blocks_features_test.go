@@ -54,15 +54,22 @@ func TestBlockShowsInTheTools(t *testing.T) {
 	own := w.lastOfBlock(theVIP)
 	w.must(w.Manifests.WriteRoute("payments", poolSpec([]netip.Addr{own.Prev()}, "audit: true\n")))
 	w.seenEventually(selected(2), partner, own.Prev(), own)
-	const certainlyNone = "No such connection is recorded" // the log names a holder of the block at that time
-	w.prints("audit --at $(date -u +%FT%T.%NZ) "+log+" --vip "+own.String(), certainlyNone)
+	// The log names a holder of the block at that time, so only the last minute is in doubt.
+	findsNoneWithoutAGap := func(question string) {
+		t.Helper()
+		await.True(t, question+" has no gap", func() bool {
+			out := w.prints(question, "The logs cannot tell", "an open connection is found once it is a minute old")
+			return !strings.Contains(out, "The answer is incomplete")
+		})
+	}
+	findsNoneWithoutAGap("audit --at $(date -u +%FT%T.%NZ) " + log + " --vip " + own.String())
 	s, err := w.StartStream(selected(2), partner, pace)
 	w.must(err)
 	w.survive([]*lab.Stream{s})
 	question := fmt.Sprintf("audit --at %s --port %d %s --vip ", time.Now().Format(time.RFC3339Nano), s.Source().Port(), log)
 	s.Stop()
 	w.prints(question+own.Prev().String(), selected(2), own.Prev().String())
-	w.prints(question+own.String(), certainlyNone)
+	findsNoneWithoutAGap(question + own.String())
 
 	p := w.page("n1", "http://"+lab.GatewayHTTP+"/")
 	w.must(p.Await(`/Block 198.19.0.0\/22: 1.?001 of 1.?024 in use/.test(document.getElementById("holders").textContent)`))
