@@ -27,7 +27,7 @@ const (
 	HoldRouteless HoldKind = "routeless"  // the pod's destinations are not known: see routeless.go
 	HoldInPool    HoldKind = "wide"       // the pod's route has the destination, but cannot steer it: see podpool.go
 
-	HoldInBlock          HoldKind = "in-block"           // the pod's route has the destination, which lies in a block of egress IPs
+	HoldInBlock          HoldKind = "in-block"           // the pod's route has the destination, inside a block of egress IPs
 	HoldUnknownInBlock   HoldKind = "unknown-in-block"   // like HoldUnknown, for such a destination
 	HoldExclusiveInBlock HoldKind = "exclusive-in-block" // like HoldExclusive, for such a destination
 	HoldRoutelessInBlock HoldKind = "routeless-in-block" // like HoldRouteless, for such a destination

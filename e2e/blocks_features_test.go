@@ -133,7 +133,9 @@ func TestBlockRouteChangesItsAddress(t *testing.T) {
 	}
 	for _, s := range streams {
 		if hasPassed(s) {
-			await.True(t, "the former tenant's connection is reset", func() bool { return errors.Is(s.Broken(), syscall.ECONNRESET) })
+			await.True(t, "the former tenant's connection is reset", func() bool {
+				return errors.Is(s.Broken(), syscall.ECONNRESET)
+			})
 		}
 	}
 	w.survive(slices.DeleteFunc(streams, hasPassed))

@@ -282,7 +282,9 @@ func TestBlockLeavesItsNeighboursReachable(t *testing.T) {
 	_, err = w.AddPod(lab.PodSpec{Name: "without-route", Node: 1})
 	w.must(err)
 	w.connectsInBothFamilies("without-route", server.Addr())
-	_, err = w.AddPod(lab.PodSpec{Name: "mistyped", Node: 1, Annotations: map[string]string{"sallyport.dev/egress-routes": "paymnts"}})
+	_, err = w.AddPod(lab.PodSpec{
+		Name: "mistyped", Node: 1, Annotations: map[string]string{"sallyport.dev/egress-routes": "paymnts"},
+	})
 	w.must(err)
 	isBlocked("mistyped", steer.NoRoute)
 	everything = strings.Replace(everything, "{", "{exclusive: true, ", 1)

@@ -7,8 +7,8 @@ import (
 	"github.com/sallyport/sallyport/datapath/conntrack"
 )
 
-// AskForEnded asks a VIP's holder for the connections that it has ended, and has the next sweep reset them. It does not block, and
-// may be called from any goroutine.
+// AskForEnded asks a VIP's holder for the connections that it has ended, and has the next sweep reset them. It does not
+// block, and may be called from any goroutine.
 func (s *Sweeper) AskForEnded(vip netip.Addr) {
 	if _, isAsking := s.askingForEnded.LoadOrStore(vip, true); isAsking {
 		return

@@ -12,9 +12,9 @@ import (
 	"github.com/sallyport/sallyport/host/holderapi"
 )
 
-// A gateway may end a connection that the pod's route still allows, because its egress IP has passed to another tenant. Conntrack
-// picks the next segment up with the route's new address, and a partner's firewall may drop that silently. So the gateway sends a
-// notice, upon which the agents fetch these connections and reset them.
+// A gateway may end a connection that the pod's route still allows, because its egress IP has passed to another tenant.
+// Conntrack picks the next segment up with the route's new address, and a partner's firewall may drop that silently. So the
+// gateway sends a notice, upon which the agents fetch these connections and reset them.
 
 // endedKeptFor is how long the agents can fetch an ended connection. It covers an agent's restart.
 const endedKeptFor = time.Minute

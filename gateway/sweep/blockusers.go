@@ -91,8 +91,8 @@ func (c *Change) passedToAnotherTenant(egressIP, pod netip.Addr) bool {
 	return len(users) > 0
 }
 
-// reportEvicted logs the connections whose address has passed to another tenant, and has the open TCP connections reset. A standby
-// does that too, because it may be the holder by the time that the agents ask.
+// reportEvicted logs the connections whose address has passed to another tenant, and has the open TCP connections reset.
+// A standby does that too, because it may be the holder by the time that the agents ask.
 func (s *Sweeper) reportEvicted(evicted []conntrack.Entry) {
 	if len(evicted) == 0 {
 		return

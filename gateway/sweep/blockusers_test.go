@@ -15,8 +15,8 @@ import (
 )
 
 // tenantsView has the routes of a word such as "shop2,crm1", each with that address of the block. The route "shop" selects the
-// pod, "all" permits every namespace, and any other route permits only the namespace of its name. "crm-new" permits that of "crm"
-// by the same selector, and "crm-alt" by another.
+// pod, "all" permits every namespace, and any other route permits only the namespace of its name. "crm-new" permits that of
+// "crm" by the same selector, and "crm-alt" by another.
 func tenantsView(word string, pod, vip netip.Addr) (cluster.Snapshot, cluster.Plan) {
 	snap := cluster.Snapshot{
 		Nodes: []cluster.Node{{Name: "n1", Addrs: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}},
@@ -25,7 +25,8 @@ func tenantsView(word string, pod, vip netip.Addr) (cluster.Snapshot, cluster.Pl
 		},
 	}
 	for _, name := range []string{"shop", "crm", "erp"} {
-		snap.Namespaces = append(snap.Namespaces, cluster.Namespace{Name: name, Labels: map[string]string{"tenant": name, "team": name}})
+		labels := map[string]string{"tenant": name, "team": name}
+		snap.Namespaces = append(snap.Namespaces, cluster.Namespace{Name: name, Labels: labels})
 	}
 	for route := range strings.SplitSeq(word, ",") {
 		name, number := route[:len(route)-1], route[len(route)-1:]

@@ -28,7 +28,7 @@ type Nodes interface {
 	Connections(from netip.Addr) ([]Connection, error)
 	// Lacking returns those of the listed connections that have no conntrack entry on this gateway.
 	Lacking(from netip.Addr, open []Connection) ([]Connection, error)
-	// Ended returns the connections of the node's pods through the VIP that this gateway has ended, and that the node must reset.
+	// Ended returns the node's connections through the VIP that this gateway has ended, and that the node must reset.
 	Ended(from, vip netip.Addr) ([]Connection, error)
 	// Forget deletes the conntrack entries of the listed connections of the node's pods.
 	Forget(from netip.Addr, lost []Connection) error

@@ -390,7 +390,8 @@ func TestAHostInABlockIsExplained(t *testing.T) {
 			return cluster.Route{Name: name, VIPs: []netip.Addr{vip}, Destinations: destinations}
 		}
 		view := cluster.Snapshot{
-			Routes: []cluster.Route{route("a", "203.0.113.0/24"), route("b", "0.0.0.0/0")}, Namespaces: []cluster.Namespace{{Name: "shop"}},
+			Routes:     []cluster.Route{route("a", "203.0.113.0/24"), route("b", "0.0.0.0/0")},
+			Namespaces: []cluster.Namespace{{Name: "shop"}},
 		}
 		c.edit(&view)
 		view = view.WithBlocks(cluster.Blocks{vip: netip.MustParsePrefix("192.0.2.128/27")})
