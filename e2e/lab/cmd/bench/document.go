@@ -23,6 +23,18 @@ func splice(document, name, figures string) (string, error) {
 	return before + opening(name) + "\n" + strings.TrimSpace(figures) + "\n" + closing(name) + after, nil
 }
 
+// unpublished has, by section, the variants that have no row in the document. They are measured only if their section is named.
+var unpublished = map[string][]string{
+	"peers":      {"stop", "kill", "pause", "keepalived-50ms", "request-retry"},
+	"pauses":     {"memory"},
+	"throughput": {"plain", "own", "many", "dual"},
+	"path":       {"packets", "https-standby"},
+	"vips":       {"cloud"},
+	"groups":     {"crash", "cloud"},
+	"flows":      {"short"},
+	"blocks":     {"routed"},
+}
+
 // details has, by section, texts that identify the rows which are printed but left out of the document. A text in a
 // table's heading leaves out the whole table.
 var details = map[string][]string{
@@ -32,7 +44,10 @@ var details = map[string][]string{
 	"path":       {"large packet", "from a standby's node"},
 	"throughput": {"plain routed forwarding", "dual stack, IPv4", "from the holder's own node", "5,000 pods"},
 	"idle":       {"3,000 addresses", "the same on the holder"},
-	"flows":      {"event overruns", "meanwhile", "short connections by packets", "CPU for 100000"},
+	"flows":      {"event overruns", "meanwhile", "short connections by packets", "CPU for 100000", "memory of the program"},
+	"vips":       {"`--timing cloud`"},
+	"groups":     {"node crashes", "`cloud`"},
+	"blocks":     {"routed VIP", "without tenants"},
 	"scale":      {"status writes", "applies for", "CPU until ready", "longest stall"},
 	"dense":      {"part of it", "resident after", "start of the process", "a pod that opts in"},
 }
@@ -95,6 +110,9 @@ func (b *bench) write(m measurement) error {
 		return fmt.Errorf("write the document: %w", err)
 	}
 	progress("%s is in %s", m.section, b.out)
+	if m.section == "throughput" && b.out == benchmarkFile {
+		return writeHeadline(document)
+	}
 	return nil
 }
 

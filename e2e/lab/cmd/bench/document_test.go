@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"slices"
 	"strings"
@@ -8,7 +9,7 @@ import (
 )
 
 func TestAFullRunRewritesThePageAndDescribesTheMachineOnce(t *testing.T) {
-	text, err := os.ReadFile("../../../../docs/internals/benchmarks.md")
+	text, err := os.ReadFile("../../../../" + benchmarkFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,5 +48,14 @@ func TestDetailsStayOutOfThePage(t *testing.T) {
 	measured := table([][]string{{"fault"}, {"`SIGSTOP`"}, {"crash"}}) + "\n" + table([][]string{{"labs rebuilt"}, {"4"}})
 	if got, want := withoutDetails("peers", measured), "| fault |\n| --- |\n| crash |"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestTheReadmeHasTheFiguresOfThePage(t *testing.T) {
+	readme, err1 := os.ReadFile("../../../../" + readmeFile)
+	page, err2 := os.ReadFile("../../../../" + benchmarkFile)
+	want, err3 := withHeadline(string(readme), string(page))
+	if err := errors.Join(err1, err2, err3); err != nil || string(readme) != want {
+		t.Errorf("%v: the README should say\n%s", err, headlinePattern.FindString(want))
 	}
 }

@@ -14,6 +14,9 @@ import (
 // idleTime is the length of one trial. It is the interval of the gateway's count of connections.
 const idleTime = 15 * time.Second
 
+// idleTrials are fewer than other trials, because each is the mean of a long time.
+func (b *bench) idleTrials() int { return max(1, b.trials/3) }
+
 // idler is a kind of process in one lab.
 type idler struct {
 	*world
@@ -144,7 +147,7 @@ func (b *bench) idleGroups(ctx context.Context, timing string) (builds [][2][]*i
 }
 
 func (b *bench) totalCPU(group []*idler) trials {
-	cpu := make(trials, b.trials)
+	cpu := make(trials, b.idleTrials())
 	for _, p := range group {
 		for n, used := range p.cpu {
 			cpu[n] += used
@@ -197,7 +200,7 @@ func (b *bench) idle(ctx context.Context) (string, error) {
 // watchIdle runs the trials of all processes at the same time.
 func (b *bench) watchIdle(ctx context.Context, all []*idler) error {
 	err := wait(ctx, idleTime) // the work of the start is over by then
-	for n := 0; n < b.trials && err == nil; n++ {
+	for n := 0; n < b.idleTrials() && err == nil; n++ {
 		ends := make([]func() error, len(all))
 		for i, p := range all {
 			if ends[i], err = p.begin(); err != nil {
@@ -208,7 +211,7 @@ func (b *bench) watchIdle(ctx context.Context, all []*idler) error {
 		for _, end := range ends {
 			err = errors.Join(err, end())
 		}
-		progress("idle %d/%d", n+1, b.trials)
+		progress("idle %d/%d", n+1, b.idleTrials())
 	}
 	return err
 }

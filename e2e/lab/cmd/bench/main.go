@@ -39,6 +39,7 @@ type bench struct {
 	window              time.Duration
 	handovers           int
 	only                []string // of the variants of a section, by name; empty: all
+	skipped             []string // variants of the current section
 	command             string   // what to type to get the same
 }
 
@@ -68,13 +69,14 @@ var sections = []section{
 }
 
 // printedOnly are the sections without a table in the document. They run only when they are named.
-var printedOnly = []string{"groups", "vips", "blocks", "pairs"}
+var printedOnly = []string{"pairs"}
 
 func newCommand() *cobra.Command {
 	b := &bench{}
 	names := make([]string, len(sections))
-	long := "Measures, and writes what it measured into its part of the document.\n\n" +
-		"Sections (" + strings.Join(printedOnly, ", ") + " run only when named, and print their result):\n"
+	long := "Measures, and writes what it measured into its part of the document.\n" +
+		"A section that is named also measures and prints variants that the document lacks.\n\n" +
+		"Sections (" + strings.Join(printedOnly, ", ") + " runs only when named, and prints its result):\n"
 	for i, s := range sections {
 		names[i] = s.name
 		long += fmt.Sprintf("  %-11s %s\n", s.name, s.short)
@@ -101,7 +103,7 @@ func newCommand() *cobra.Command {
 	f.DurationVar(&b.window, "window", 20*time.Second, "for which the section pairs watches the daemons of each site")
 	f.IntVar(&b.handovers, "handovers", 50, "of the section handover; of rolling restarts a tenth of it")
 	f.StringSliceVar(&b.only, "only", nil, "measure only these variants of a section, to look closer; write with care")
-	f.StringVar(&b.out, "out", "docs/internals/benchmarks.md", "document to write to; - only prints")
+	f.StringVar(&b.out, "out", benchmarkFile, "document to write to; - only prints")
 	f.StringVar(&b.binary, "binary", "bin/sallyport", "the sallyport program")
 	f.StringVar(&b.beside, "beside", "", "another build, measured in the same rounds of peers, throughput, path, idle, vips and cost; go run ./e2e/released/build prints a release's")
 	f.StringVar(&b.prefix, "prefix", "spb", "first part of the names of all namespaces")
@@ -136,6 +138,9 @@ func (b *bench) run(ctx context.Context, wanted []string) error {
 			continue
 		}
 		progress("%s: %s", s.name, s.short)
+		if len(wanted) == 0 {
+			b.skipped = unpublished[s.name]
+		}
 		began := time.Now()
 		body, err := s.measure(b, ctx)
 		if err == nil {
@@ -151,7 +156,10 @@ func (b *bench) run(ctx context.Context, wanted []string) error {
 }
 
 func (b *bench) wants(variant string) bool {
-	return len(b.only) == 0 || slices.Contains(b.only, variant)
+	if len(b.only) > 0 {
+		return slices.Contains(b.only, variant)
+	}
+	return !slices.Contains(b.skipped, variant)
 }
 
 func progress(format string, args ...any) {

@@ -104,7 +104,7 @@ func (c *packetCost) add(own, base turnTimes) {
 func (b *bench) packetCosts(ctx context.Context) (string, error) {
 	all := append(slices.Insert(b.ways(), 2, byHand), called, manyVIPs)
 	measured := slices.DeleteFunc(slices.Clone(all), func(v way) bool { return !b.wants(v.name) || v.name == v.base() })
-	if len(measured) == 0 {
+	if len(measured) == 0 || slices.Contains(b.skipped, "packets") {
 		return "", nil
 	}
 	results := map[string]*packetCost{}

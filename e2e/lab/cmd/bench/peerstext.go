@@ -42,7 +42,10 @@ func (b *bench) among(section string, names ...[]string) error {
 // wantsOf is wants where --only may name variants of several kinds: of a kind of which it names
 // none, all are wanted.
 func (b *bench) wantsOf(name string, kind []string) bool {
-	return slices.Contains(b.only, name) || !slices.ContainsFunc(b.only, func(n string) bool { return slices.Contains(kind, n) })
+	if slices.ContainsFunc(b.only, func(n string) bool { return slices.Contains(kind, n) }) {
+		return slices.Contains(b.only, name)
+	}
+	return !slices.Contains(b.skipped, name)
 }
 
 // replicated waits until the kernels of the nodes have the connections.
