@@ -275,15 +275,25 @@ func TestAGatewayWithoutItsAgentPassesNoSegmentToAPod(t *testing.T) {
 	w.await(w.ready(lab.Gateway, standby))
 	w.nft(lab.PartnerHost, fmt.Sprintf(`table inet watch { chain wrong { type filter hook prerouting priority -400;
 		tcp dport %d ip saddr != %s counter; tcp dport %[1]d ip6 saddr != %[3]s counter; }; }`, port, theVIP, theVIP6))
-	for _, partnersEnd := range partnersEnds {
-		before := w.dropped(lab.Gateway, standby)[snat.RefusedInvalid].Packets
-		w.must(partnersEnd.(*net.TCPConn).CloseWrite())
-		await.True(t, "the gateway drops the partner's FIN", func() bool {
+	isDropped := func(segment, counter string, send func() error) {
+		before := w.dropped(lab.Gateway, standby)[counter].Packets
+		w.must(send())
+		await.True(t, "the gateway drops the partner's "+segment, func() bool {
 			if seen, _ := w.Exec(lab.PartnerHost, "nft", "list table inet watch"); strings.Count(seen, "packets 0 ") != len(families) {
 				t.Fatalf("the partner has seen a wrong source:\n%s", seen)
 			}
-			return w.dropped(lab.Gateway, standby)[snat.RefusedInvalid].Packets > before
+			return w.dropped(lab.Gateway, standby)[counter].Packets > before
 		})
+	}
+	for _, partnersEnd := range partnersEnds {
+		isDropped("data", snat.RefusedUnmatched, func() error {
+			_, err := partnersEnd.Write([]byte("late"))
+			return err
+		})
+		isDropped("FIN", snat.RefusedInvalid, partnersEnd.(*net.TCPConn).CloseWrite)
 		w.must(errors.Join(partnersEnd.(*net.TCPConn).SetLinger(0), partnersEnd.Close()))
+	}
+	if n := w.dropped(lab.Gateway, standby)[snat.RefusedUnmarked].Packets; n > 0 {
+		t.Errorf("the gateway blames other software for %d packets", n)
 	}
 }

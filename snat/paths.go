@@ -122,6 +122,11 @@ func (b *builder) chooseSource() nf.Chain {
 			nf.Rule{Match: nf.Match{In: b.device, NotOut: b.device}, Action: byConnMark, Why: "the host has chosen another zone"},
 		),
 		[]nf.Rule{
+			// While the node's agent has no rules, as after a boot, partners' packets for its pods get here. They never had a mark.
+			{
+				Match: nf.Match{In: b.device, NotOut: b.device, ConnMark: &b.noMark, NotSrcSet: podSet}, Count: RefusedUnmatched,
+				Action: nf.Drop{}, Why: "fail closed: no agent has admitted the packet",
+			},
 			{
 				Match: nf.Match{In: b.device, NotOut: b.device, ConnMark: &b.noMark}, Count: unmarkedCounter,
 				Action: nf.Drop{}, Why: "fail closed: the host has erased the fwmark or the ct mark",

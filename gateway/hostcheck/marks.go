@@ -3,18 +3,15 @@ package hostcheck
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/sallyport/sallyport/cluster"
-	"github.com/sallyport/sallyport/datapath/steer"
 	"github.com/sallyport/sallyport/gateway/part"
 	"github.com/sallyport/sallyport/host/doctor"
 	"github.com/sallyport/sallyport/host/status"
 	"github.com/sallyport/sallyport/host/task"
 	"github.com/sallyport/sallyport/internal/netfilter"
-	"github.com/sallyport/sallyport/internal/netfilter/nft"
 	"github.com/sallyport/sallyport/internal/priority"
 	"github.com/sallyport/sallyport/internal/reconcile"
 	"github.com/sallyport/sallyport/snat"
@@ -42,14 +39,6 @@ func (d *dropTrend) keepsGrowing(packets uint64) bool {
 	return before.grew && d.grew
 }
 
-// podsLackTheirAgent reports whether this node has pods but no rules of an agent, as after a boot. Partners' segments for those
-// pods then get no ct mark, so their drops are no evidence against other software.
-func podsLackTheirAgent(env part.Env) bool {
-	_, view := env.Planned()
-	isLocal := func(p cluster.Pod) bool { return p.Node == env.Node && !p.HostNetwork }
-	return nft.LacksChain(steer.TableName, steer.PoolProbe) && slices.ContainsFunc(view.Pods, isLocal)
-}
-
 // LostMarks returns the part (a feature) of the gateway that reports overwritten ct marks. The SNAT rules depend on that mark,
 // so the gateway drops a connection whose mark another rule of the host has overwritten. counters reads the nftables counters.
 func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilter.Counts, error)) part.Part {
@@ -58,10 +47,6 @@ func LostMarks(env part.Env, counters func(context.Context) (map[string]netfilte
 	count := func(ctx context.Context) {
 		// Only a holder has traffic to drop, so a standby reads the counter just once, as the baseline.
 		if drops.hasReading && len(env.Held()) == 0 {
-			return
-		}
-		if podsLackTheirAgent(env) {
-			drops = dropTrend{}
 			return
 		}
 		counts, err := counters(ctx)
