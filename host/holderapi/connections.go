@@ -13,6 +13,7 @@ import (
 const (
 	connectionsPath = "/agent/connections"
 	lackingPath     = connectionsPath + "/lacking"
+	endedPath       = connectionsPath + "/ended"
 	// connectionsPerRequest is the number of connections per request. That many IPv6 connections fit into maxBodyBytes.
 	connectionsPerRequest = 200
 )
@@ -28,8 +29,6 @@ type Connection struct {
 
 type connectionList struct {
 	Connections []Connection `json:"connections"`
-	// Ended is set only in the response to a request for lackingPath that lists no connection.
-	Ended []Connection `json:"ended,omitempty"`
 }
 
 // Connections returns the open TCP connections that the holder has for this node's pods.
@@ -61,26 +60,25 @@ func (c *Client) Lacking(ctx context.Context, open []Connection) (lacking []Conn
 	return lacking, nil
 }
 
-// Ended returns this node's TCP connections that the holder has ended, and that the node must reset. A holder that does not know
-// the question returns none.
+// Ended returns this node's TCP connections that the holder has ended, and that the node must reset.
 func (c *Client) Ended(ctx context.Context) ([]Connection, error) {
 	var list connectionList
-	err := c.call(ctx, http.MethodPost, lackingPath, connectionList{}, &list)
-	return list.Ended, err
+	err := c.call(ctx, http.MethodGet, endedPath, nil, &list)
+	return list.Connections, err
 }
 
-func (s *Server) findLacking(w http.ResponseWriter, r *http.Request, from, vip netip.Addr) {
+func (s *Server) findLacking(w http.ResponseWriter, r *http.Request, from netip.Addr) {
 	var open connectionList
 	if !readBody(w, r, &open) {
 		return
 	}
-	if len(open.Connections) == 0 {
-		ended, err := s.Nodes.Ended(from, vip)
-		writeResult(w, connectionList{Ended: ended}, err)
-		return
-	}
 	lacking, err := s.Nodes.Lacking(from, open.Connections)
 	writeResult(w, connectionList{Connections: lacking}, err)
+}
+
+func (s *Server) listEnded(w http.ResponseWriter, from, vip netip.Addr) {
+	ended, err := s.Nodes.Ended(from, vip)
+	writeResult(w, connectionList{Connections: ended}, err)
 }
 
 func (s *Server) listConnections(w http.ResponseWriter, _ *http.Request, from netip.Addr) {

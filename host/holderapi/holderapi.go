@@ -103,8 +103,9 @@ func (s *Server) Run(ctx context.Context, vip netip.Addr, at netip.AddrPort) err
 	mux.HandleFunc("GET "+path+"/{vip}", s.relayed(s.limited(s.serveOrRelay)))
 	mux.HandleFunc("PUT "+helloPath, s.limited(s.handleHello))
 	mux.HandleFunc("GET "+connectionsPath, s.onlyNodes(at.Addr(), s.listConnections))
-	findLacking := func(w http.ResponseWriter, r *http.Request, from netip.Addr) { s.findLacking(w, r, from, vip) }
-	mux.HandleFunc("POST "+lackingPath, s.onlyNodes(at.Addr(), findLacking))
+	mux.HandleFunc("POST "+lackingPath, s.onlyNodes(at.Addr(), s.findLacking))
+	listEnded := func(w http.ResponseWriter, _ *http.Request, from netip.Addr) { s.listEnded(w, from, vip) }
+	mux.HandleFunc("GET "+endedPath, s.onlyNodes(at.Addr(), listEnded))
 	mux.HandleFunc("DELETE "+connectionsPath, s.onlyNodes(at.Addr(), s.forgetConnections))
 	mux.HandleFunc("PUT "+podsPath, s.limited(s.handleNewPod))
 	server := &http.Server{
