@@ -29,7 +29,9 @@ func SallyportImage(ctx context.Context, dir, binary string, progress io.Writer)
 		}
 	}
 	// The cache keeps Debian's packages. It keeps no layer with the programs, because rmi deletes the unused ones.
+	// Runs side by side get the same image ID, so the lock keeps one from deleting what the other pushes.
 	return image, Builder(ctx, progress, `
+		mkdir -p "$cache"; exec 8> "$cache/programs.lock"; flock 8
 		build_image "$native" --quiet --layers --target tools --tag localhost/sallyport-tools > /dev/null
 		build_image "$native" --quiet --layers --build-context programs="$1" --iidfile "$1.id" > /dev/null
 		buildah push --quiet "$(cat "$1.id")" "docker-archive:$2:$3"
