@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"sync"
 
 	"github.com/cilium/ebpf"
@@ -41,7 +42,7 @@ type Name struct {
 }
 
 func (n Name) socket() *net.UnixAddr {
-	return &net.UnixAddr{Net: "unixgram", Name: fmt.Sprint(string(n.Kind), n.ID)}
+	return &net.UnixAddr{Net: "unix", Name: fmt.Sprint(string(n.Kind), n.ID)}
 }
 
 // seenNames caches the names that this process has bound or connected to, which saves KindOf its system calls. The name of
@@ -59,19 +60,30 @@ func KindOf(p link.AttachedProgram) Kind {
 		}
 	}
 	for _, n := range names {
-		if c, err := net.DialUnix("unixgram", nil, n.socket()); err == nil {
-			_ = c.Close()
-			if isBoundByRoot(n.socket().Name) {
-				seenNames.Store(n, nil)
-				return n.Kind
-			}
+		if n.isBoundByRoot() {
+			seenNames.Store(n, nil)
+			return n.Kind
 		}
 	}
 	return Unknown
 }
 
+// isBoundByRoot reports whether root, or this process's user, listens on the socket. The kernel answers also for a paused process.
+func (n Name) isBoundByRoot() bool {
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(fd)
+	if unix.Connect(fd, &unix.SockaddrUnix{Name: n.socket().Name}) != nil {
+		return false
+	}
+	owner, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	return err == nil && (owner.Uid == 0 || int(owner.Uid) == os.Geteuid())
+}
+
 // Known holds the sockets that this process has bound, one for each program or link that it labels.
-type Known map[Name]*net.UnixConn
+type Known map[Name]*net.UnixListener
 
 // Add binds the socket with the name, unless known has it already. KindOf then finds it from every process of the host.
 // If another user has taken the name, KindOf finds it only from this process.
@@ -80,15 +92,23 @@ func (known Known) Add(n Name) error {
 		return nil
 	}
 	seenNames.Store(n, nil)
-	c, err := net.ListenUnixgram("unixgram", n.socket())
+	listener, err := net.ListenUnix("unix", n.socket())
 	if errors.Is(err, unix.EADDRINUSE) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("name a socket after a BPF program: %w", err)
 	}
-	known[n] = c
+	known[n] = listener
+	go hangUpOnAll(listener)
 	return nil
+}
+
+// hangUpOnAll keeps the listener's queue empty until it is closed. A full queue would hide the label.
+func hangUpOnAll(listener net.Listener) {
+	for c, err := listener.Accept(); err == nil; c, err = listener.Accept() {
+		_ = c.Close()
+	}
 }
 
 // AddPrograms is Add for loaded programs.
@@ -109,10 +129,10 @@ func (known Known) AddPrograms(k Kind, programs ...*ebpf.Program) error {
 // Keep closes and forgets the sockets that are not in names.
 func (known Known) Keep(names map[Name]bool) error {
 	var errs []error
-	for n, c := range known {
+	for n, listener := range known {
 		if !names[n] {
 			seenNames.Delete(n)
-			errs = append(errs, c.Close())
+			errs = append(errs, listener.Close())
 			delete(known, n)
 		}
 	}

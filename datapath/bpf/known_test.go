@@ -1,23 +1,27 @@
 package bpf
 
 import (
+	"fmt"
 	"net"
+	"os"
 	"testing"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 	"golang.org/x/sys/unix"
 
+	"github.com/sallyport/sallyport/e2e/await"
 	"github.com/sallyport/sallyport/e2e/netns"
 )
 
 func TestOnlyRootLabelsPrograms(t *testing.T) {
 	netns.Test(t)
-	// bind labels a program as another process of the user would. A socket belongs to its thread's file system user.
-	bind := func(uid int, id uint32) link.AttachedProgram {
-		before, _ := unix.SetfsuidRetUid(uid)
-		c, err := net.ListenUnixgram("unixgram", Name{FastPath, id}.socket())
-		_ = unix.Setfsuid(before)
+	// bind labels a program as another process of the user would. The raw system call changes only this thread's user.
+	bind := func(uid uintptr, id uint32) link.AttachedProgram {
+		const unchanged = ^uintptr(0)
+		_, _, _ = unix.RawSyscall(unix.SYS_SETRESUID, unchanged, uid, unchanged)
+		c, err := net.ListenUnix("unix", Name{FastPath, id}.socket())
+		_, _, _ = unix.RawSyscall(unix.SYS_SETRESUID, unchanged, 0, unchanged)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -35,5 +39,23 @@ func TestOnlyRootLabelsPrograms(t *testing.T) {
 	t.Cleanup(seenNames.Clear)
 	if err := (Known{}).Add(Name{FastPath, 2}); err != nil || KindOf(labelledByNobody) != FastPath {
 		t.Errorf("another user's socket keeps a process from recognising its own program: %v", err)
+	}
+}
+
+func TestALabelOutlastsAnyNumberOfQuestions(t *testing.T) {
+	netns.Test(t)
+	const queue = 4
+	if err := os.WriteFile("/proc/sys/net/core/somaxconn", fmt.Append(nil, queue), 0); err != nil {
+		t.Fatal(err)
+	}
+	known, name := Known{}, Name{Catching, 3}
+	if err := known.Add(name); err != nil {
+		t.Fatal(err)
+	}
+	for range 10 * queue {
+		await.True(t, "another process finds the label", name.isBoundByRoot)
+	}
+	if err := known.Keep(nil); err != nil || name.isBoundByRoot() {
+		t.Errorf("the label stays after Keep: %v", err)
 	}
 }
