@@ -57,6 +57,15 @@ func (p *Probe) NotifyEnded(vip netip.Addr, ended []conntrack.Tuple) {
 	p.NotifyEntriesDeleted(vip)
 }
 
+// WithoutEnded returns the entries, less those of the VIP's connections that this gateway has ended lately.
+func (p *Probe) WithoutEnded(vip netip.Addr, entries []conntrack.Entry) []conntrack.Entry {
+	isEnded := map[holderapi.Connection]bool{}
+	for _, c := range p.ended.of(vip) {
+		isEnded[c] = true
+	}
+	return slices.DeleteFunc(slices.Clone(entries), func(e conntrack.Entry) bool { return isEnded[connectionOf(e.Original)] })
+}
+
 // Ended implements holderapi.Nodes. It spares a connection whose ports the pod has used again, or that works again.
 func (p *Probe) Ended(from, vip netip.Addr) (ended []holderapi.Connection, err error) {
 	candidates := p.ended.of(vip)

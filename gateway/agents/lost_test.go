@@ -65,4 +65,9 @@ func TestANodeResetsOnlyTheEndedConnectionsThatHang(t *testing.T) {
 	if got, err := p.Ended(node, vip.Next()); err != nil || len(got) > 0 {
 		t.Errorf("for another VIP, the node is to reset %v: %v", got, err)
 	}
+	other := tupleOf(from("10.244.1.10:5"))
+	entries := []conntrack.Entry{{Original: tupleOf(pickedUp)}, {Original: other}}
+	if got := p.WithoutEnded(vip, entries); len(got) != 1 || got[0].Original != other {
+		t.Errorf("not ended are %v, want only %v", got, other)
+	}
 }

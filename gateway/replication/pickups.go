@@ -54,7 +54,8 @@ func (m *Mirror) confirm() error {
 		}
 		var updates []conntrack.Entry
 		var changes []flows.Change
-		for _, e := range pickups {
+		// An ended connection must stay unreplied. Otherwise it looks as if it worked again, and its agent does not reset it.
+		for _, e := range m.WithoutEnded(p.scope.VIP, pickups) {
 			e.Status |= conntrack.SeenReply | conntrack.Assured
 			if f, ours := p.scope.Flow(&e); ours {
 				updates = append(updates, conntrack.Entry{

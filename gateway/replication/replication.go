@@ -63,6 +63,8 @@ type Config struct {
 	// OnDoubtfulEntries is called when this gateway takes over entries that its own view had ended, and that it wrote again
 	// because the last holder kept them. The gateway must judge them once more. It must not block.
 	OnDoubtfulEntries func()
+	// WithoutEnded returns the entries, less those of the VIP's connections that this gateway has ended on purpose.
+	WithoutEnded func(vip netip.Addr, entries []conntrack.Entry) []conntrack.Entry
 	// OnAnswered is called when a destination accepts a connection through this gateway. OnReplicated is called with each
 	// connection that this gateway receives as a standby. They must not block.
 	OnAnswered, OnReplicated func(vip netip.Addr, f flows.Flow)
